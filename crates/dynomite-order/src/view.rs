@@ -1,4 +1,4 @@
-//! A read-only view of a replica, for the rules that depend on several of its parts.
+//! Provides a read-only view of a replica, for decisions that depend on several parts of its state.
 
 use std::time::Duration;
 
@@ -45,16 +45,18 @@ pub(crate) struct View<'a> {
     pub health: StoreHealth,
     pub is_leader_pinned: bool,
     pub applied: LogIndex,
-    /// The last confirmed entry: `applied`, or a later entry that was confirmed on receipt.
+    /// The last entry that this replica has acknowledged. It is later than `applied` if entries
+    /// were acknowledged before the store executed them.
     pub confirmed: LogIndex,
     pub deviates: bool,
-    /// The store has rejected an effect, and its keys are not repaired yet.
+    /// The store has rejected a replicated command, and the affected keys are not repaired yet.
     pub is_damaged: bool,
     pub protections: Protections,
 }
 
 impl View<'_> {
-    /// Whether a needless change of the leader would interrupt a copy of the store, or the host's work.
+    /// Whether optional leadership transfers should wait. That is so while another node copies this
+    /// store, or while the engine has suspended such transfers.
     pub(crate) fn keeps_leader(&self) -> bool {
         self.health.is_copied || self.is_leader_pinned
     }
@@ -63,12 +65,12 @@ impl View<'_> {
         self.config.desired.as_ref()?.home.as_ref()
     }
 
-    /// See [`OrderPosition::history`].
+    /// The id of this replica's log, or 0 without a log. See [`OrderPosition::history`].
     pub(crate) fn history(&self) -> u64 {
         self.life.log().map_or(0, Log::history)
     }
 
-    /// Whether this replica accepts operations from coordinators.
+    /// Whether this replica accepts client requests from the engines that route them.
     pub(crate) fn is_available(&self) -> bool {
         let is_left_behind =
             || self.is_held_by_volume() && self.group.states().any(|it| it.leads().is_some());
@@ -81,13 +83,13 @@ impl View<'_> {
             && !awaits_repair
     }
 
-    /// Whether this replica serves, and can follow or lead.
+    /// Whether this replica serves clients, and is able to follow or lead.
     pub(crate) fn is_active(&self) -> bool {
         self.config.serves && self.may_follow()
     }
 
-    /// Whether this replica can follow a leader. A replica that resumes after a restart follows
-    /// before it serves.
+    /// Whether this replica can follow a leader. A replica that restarts from its own files follows
+    /// a leader before it serves clients.
     pub(crate) fn may_follow(&self) -> bool {
         let has_store = |log: &Log| match self.phase {
             StorePhase::Detached | StorePhase::Releasing => false,
@@ -98,7 +100,9 @@ impl View<'_> {
         is_on && self.life.log().is_some_and(has_store)
     }
 
-    /// Whether a reader's operations can succeed: its source serves, and their entries would arrive in time.
+    /// Whether a replica outside the home can get requests executed in the home. The home's replica
+    /// that it replicates from must be serving, and replication must not lag so much that requests
+    /// time out.
     pub(crate) fn reaches_home(&self) -> bool {
         let source = self.role.reader().and_then(Reader::accepted_source);
         let channel = source.and_then(|it| self.remotes.get(it));
@@ -106,26 +110,29 @@ impl View<'_> {
         channel.is_some_and(Channel::serves) && self.lag.was_in_sync_within(self.now, lag_threshold)
     }
 
-    /// Whether this replica will confirm nothing until it has saved another hard state.
+    /// Whether this replica will acknowledge no entries until it has saved its Raft hard state
+    /// again.
     pub(crate) fn has_stopped_confirming(&self) -> bool {
         self.role.is_waiting() && !self.may_follow()
     }
 
-    /// Whether the winner of the promised term is reachable and leads.
+    /// Whether the leader of this replica's current term is reachable and still leads.
     pub(crate) fn hears_leader(&self) -> bool {
         self.group
             .states()
             .any(|it| it.leads() == Some(self.election.promised()))
     }
 
-    /// The hard state that this replica would need if its process ended now.
+    /// The Raft hard state that this replica would need on disk if its process ended now.
     pub(crate) fn hard_state(&self) -> HardState {
         let debt = match *self.admission {
             Admission::Awaited => None,
             Admission::Suspended(debt) => Some(debt),
             Admission::Granted => self.life.log().map(|log| log.position().into()),
         };
-        // In a durable ring, the next hard state is saved before a confirmation counts.
+        // Bound the entries to recover (`up_to`) only if the replica cannot acknowledge more
+        // without saving again. In a durable ring, that includes a replica that does not count
+        // towards a majority yet.
         let confirms_nothing = self.has_stopped_confirming()
             || self.recovers_from_disk() && !self.admission.is_granted();
         HardState {
@@ -138,8 +145,8 @@ impl View<'_> {
         }
     }
 
-    /// Whether the current hard state is saved. Until it is, a replica neither joins a leader nor
-    /// wins an election.
+    /// Whether the current Raft hard state is saved. Until it is, a replica neither starts to
+    /// follow a leader nor wins an election.
     pub(crate) fn has_saved_state(&self) -> bool {
         self.volume
             .is_none_or(|it| it.hard_state().holds(self.hard_state()))
@@ -149,8 +156,8 @@ impl View<'_> {
         self.volume.is_some_and(|it| it.hard_state().is_saving())
     }
 
-    /// Whether this replica has been unable to vote or confirm for a second, because its hard state
-    /// is not saved yet.
+    /// Whether a slow volume has kept this replica from voting or acknowledging entries for a
+    /// second, because its Raft hard state is not saved yet.
     pub(crate) fn is_held_by_volume(&self) -> bool {
         let Some(volume) = self
             .volume
@@ -167,7 +174,7 @@ impl View<'_> {
         }
     }
 
-    /// The volume's condition, if the store keeps its files there.
+    /// The volume's health and free space, if the store keeps its files on that volume.
     fn condition(&self) -> Option<&VolumeCondition> {
         Some(self.volume.filter(|_| self.saves_position())?.condition())
     }
@@ -176,9 +183,9 @@ impl View<'_> {
         self.health.is_nearly_full || self.condition().is_some_and(|it| it.is_nearly_full)
     }
 
-    /// Whether writes that add data must be refused, because too few voters have free space. With
-    /// three racks, one full volume only takes its replica out. With two racks, the other volume
-    /// still serves `DC_ONE`.
+    /// Whether writes that add data must be refused, because too few voters have free disk space.
+    /// With three racks, one full volume only takes that replica out of service. With two racks,
+    /// the replica with free space still serves `DC_ONE`.
     pub(crate) fn refuses_growth(&self) -> bool {
         let voters = self.group.voters().filter_map(Peer::heard);
         let active = voters.filter(|it| it.state.is_active());
@@ -194,8 +201,8 @@ impl View<'_> {
         full > 0 && with_room < needed
     }
 
-    /// Whether the store keeps an applied position. Sidecars of older releases do not ask for this,
-    /// and would put the position into backups.
+    /// Whether the store saves its log position among its data. Sidecars of older releases do not
+    /// ask for this, because they would include that position in backups.
     pub(crate) fn saves_position(&self) -> bool {
         self.volume.is_some()
             && self
@@ -204,7 +211,8 @@ impl View<'_> {
                 .is_some_and(|it| matches!(it.backlog, BacklogSize::OnVolume(_)))
     }
 
-    /// Whether the ring is durable, so that the store's files serve as the replica's synced log.
+    /// Whether the ring syncs every write to disk, so that the store's files take the place of
+    /// Raft's persistent log.
     pub(crate) fn recovers_from_disk(&self) -> bool {
         self.config.is_durable() && self.saves_position()
     }
@@ -213,9 +221,11 @@ impl View<'_> {
         self.volume.map_or(0, |it| it.hard_state().saved().data_id)
     }
 
-    /// The data id of the store's applied position; `None` if the store can have no exact position.
+    /// The id that ties the log position in the store's files to this replica's hard state. `None`
+    /// if the store cannot have an exact position.
     pub(crate) fn data_id(&self) -> Option<u64> {
-        // Before the first commit, the history may still change.
+        // Return no id before the first commit, because until then the log may still be replaced by
+        // an unrelated log.
         let is_lasting = self
             .life
             .based_log()
@@ -236,10 +246,12 @@ impl View<'_> {
             && !self.awaits_earlier_entries()
     }
 
-    /// Whether a replica that has copied an unelected leader must wait for that leader's earlier
-    /// entries before it leads. Without them, it could not merge the writes of a replica that has
-    /// copied a moment before. There is no wait if the order is ending, because the leader then
-    /// accepts no writes.
+    /// Whether this replica must fetch earlier entries before it may lead. That applies after a
+    /// full copy from a leader that had no majority. Without that leader's earlier entries, this
+    /// replica could not merge the writes of another replica that copied a moment before.
+    ///
+    /// There is no wait while leader-based replication is being switched off, because the leader
+    /// then accepts no writes.
     fn awaits_earlier_entries(&self) -> bool {
         let lacks =
             |log: &Log| log.committed() < log.first() && !log.term_at(log.first()).is_elected();
@@ -251,8 +263,8 @@ impl View<'_> {
     }
 
     pub(crate) fn is_fit(&self) -> bool {
-        // A nearly full volume makes a replica unfit only while enough other replicas have free
-        // space. Otherwise all lead equally well.
+        // A nearly full volume makes a replica unfit to lead only while enough other replicas have
+        // free space. Otherwise no other leader would do better.
         let lacks_room = self.is_nearly_full() && !self.refuses_growth();
         !self.health.cannot_save
             && !lacks_room
@@ -277,8 +289,8 @@ impl View<'_> {
         })
     }
 
-    /// Whether this replica knows a leader that has a majority, or that was just elected. The
-    /// leader may be this replica.
+    /// Whether this replica knows a leader that is followed by a majority, or that was just
+    /// elected. The leader may be this replica.
     pub(crate) fn knows_majority(&self) -> bool {
         self.reaches_home()
             || self.role.leader().is_some_and(Leader::is_just_elected)
@@ -299,15 +311,17 @@ impl View<'_> {
         has_majority && !hands_over || self.reaches_home()
     }
 
-    /// Whether the majority has been missing for longer than an election takes.
+    /// Whether quorum requests are refused, because there has been no majority for longer than an
+    /// election takes.
     pub(crate) fn refuses_quorum(&self) -> bool {
         self.election.ticks_without_majority()
             >= STALL_TIMEOUT_TICKS + self.heartbeat_timeout_ticks()
             && !self.has_quorum()
     }
 
-    /// Whether requests at the ring's usual consistency levels fail here, or are about to. A
-    /// coordinator then fails over to a replica that serves, if it can reach one.
+    /// Whether requests at the ring's usual consistency levels fail at this replica, or are about
+    /// to. An engine that routes requests then fails over to a working replica, if it can reach
+    /// one.
     pub(crate) fn fails_requests(&self) -> bool {
         let needs_majority = self.config.reads_at_leader || self.config.writes_at_quorum;
         let lacks_majority =
@@ -354,7 +368,7 @@ impl View<'_> {
         (sends || self.health.has_heavy_work) && !self.health.is_stuck
     }
 
-    /// See [`OrderPosition::in_sync`].
+    /// Whether this replica keeps up with its leader. See [`OrderPosition::in_sync`].
     pub(crate) fn is_in_sync(&self) -> bool {
         match self.role {
             Role::Leader(_) => true,
@@ -368,8 +382,8 @@ impl View<'_> {
     /// The position of the last entry that the store has executed.
     pub(crate) fn position(&self) -> Option<OrderPosition> {
         let log = self.life.based_log()?;
-        // A former leader still answers reads, but does not count as in sync until it has joined
-        // and its last writes are merged.
+        // Do not report a former leader as in sync yet, although it still answers reads. It must
+        // first follow the new leader, which merges its unreplicated writes.
         let awaits_merge =
             log.unconfirmed() > 0 && self.role.follower().is_some_and(|it| !it.has_joined());
         Some(OrderPosition {
@@ -379,7 +393,7 @@ impl View<'_> {
         })
     }
 
-    /// See [`PeerState::preference`].
+    /// The number by which replicas are ranked as possible leaders. See [`PeerState::preference`].
     pub(crate) fn preference(&self) -> u64 {
         let yields = if self.yields() { PeerState::YIELDS } else { 0 };
         let slow = self.pace.bottleneck().map_or(0, |_| PeerState::SLOW);

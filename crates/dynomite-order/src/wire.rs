@@ -1,4 +1,5 @@
-//! The encoding of messages: numbers are eight bytes, and strings and lists begin with their length.
+//! Encodes and decodes the messages between replicas. A number takes eight bytes, and strings and
+//! lists begin with their length.
 //!
 //! A receiver ignores unknown messages and extra bytes at the end of a message, so newer releases
 //! may add both.
@@ -11,7 +12,7 @@ use dynomite_protocol::order::{EntryId, LogIndex, OrderPosition, Term};
 
 use crate::interface::{Attempt, NodeId, Uptime, WallTime, millis};
 
-/// The host's buffer for an outgoing message.
+/// A buffer for an outgoing message. The program that embeds this crate provides it.
 pub trait Sink {
     /// Appends a few bytes.
     fn copy(&mut self, bytes: &[u8]);
@@ -58,11 +59,12 @@ impl Sink for &mut dyn Sink {
     }
 }
 
-/// A message ends before its last field.
+/// The error for a message that ends before its last field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Truncated;
 
-/// A value with an encoding. `take` returns `None` if the bytes end too early.
+/// A value that can be encoded in a message. `take` decodes it, and returns `None` if the bytes end
+/// too early.
 pub trait Field: Sized {
     fn put(&self, to: &mut impl Sink);
     fn take(from: &mut Bytes) -> Option<Self>;
@@ -78,7 +80,7 @@ impl Field for u64 {
     }
 }
 
-/// Whole milliseconds.
+/// A duration is encoded as whole milliseconds.
 impl Field for Duration {
     fn put(&self, to: &mut impl Sink) {
         millis(*self).put(to);
@@ -120,7 +122,8 @@ impl<T: Field> Field for Vec<T> {
     }
 
     fn take(from: &mut Bytes) -> Option<Self> {
-        // Collecting into an `Option` allocates for received items, not for the declared count.
+        // Collect into an `Option`, so that memory is allocated only for the items that arrive, not
+        // for the count that the sender declares.
         (0..u64::take(from)?).map(|_| T::take(from)).collect()
     }
 }
@@ -163,8 +166,8 @@ impl<T: Field> Field for Box<T> {
     }
 }
 
-/// Decodes a field at the end of a message. Older releases do not send it, and it then has its
-/// default value.
+/// Decodes a field that a later release has added at the end of a message. If an older sender omits
+/// the field, it gets its default value.
 pub(crate) fn later<T: Field + Default>(from: &mut Bytes) -> T {
     T::take(from).unwrap_or_default()
 }

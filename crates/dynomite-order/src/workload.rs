@@ -13,7 +13,7 @@ use crate::limits::{MAX_HEARTBEAT_TIMEOUT_TICKS, TICK};
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Workload {
-    /// When a replica of the group last worked on a slow or large request.
+    /// When any replica of this token last worked on a slow or large request.
     worked_at: Option<Duration>,
 }
 

@@ -1,4 +1,5 @@
-//! The files of a volume: the recorded samples of each format, and every way to corrupt them.
+//! Tests that recorded samples of each file format on a volume can still be read, and that
+//! corrupted files are detected.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,8 @@ use crate::{
 const HARD_STATE: &[u8] = include_bytes!("recorded/ballot");
 const SEGMENT: &[u8] = include_bytes!("recorded/0000000000-9-0.log");
 const SEGMENT_NAME: &str = "0000000000-9-0.log";
-/// Samples of formats 1 and 2, each with the number of writes that its tally counts.
+/// Recorded samples of a store's saved log position in formats 1 and 2, each with the count of
+/// writes that it contains.
 const POSITIONS: [(&str, u64); 2] = [
     (include_str!("recorded/bookmark"), 0),
     (include_str!("recorded/bookmark-2"), 120),
@@ -70,7 +72,7 @@ fn entries(piece: BacklogPiece) -> Run {
     }
 }
 
-/// The file with each byte changed in turn, and torn at each byte.
+/// Every damaged variant of `file`: with each byte flipped in turn, and truncated at each byte.
 fn damaged(file: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     (0..file.len()).flat_map(|at| {
         [
@@ -149,7 +151,8 @@ fn the_recorded_position_of_a_durable_leader_outranks_its_followers_only_on_its_
     }
 }
 
-/// Older releases treat this metadata as answers to the request id 0, and ignore it.
+/// An entry that repairs keys keeps its metadata in the field for answers. Older releases read that
+/// as answers to the request id 0, and ignore it.
 #[test]
 fn the_recorded_marks_of_a_repair_open() {
     let mut entry = Entry::repairing(LogIndex(2), Bytes::new(), Bytes::new());
@@ -224,7 +227,8 @@ fn uncommitted_entries_are_read_only_after_a_committed_entry_has_followed_them()
     }
 }
 
-/// A volume on which the store leaves this many bytes for the backlog.
+/// A fake volume: its files, and the number of bytes that the store leaves for the replication
+/// backlog.
 struct Small(BTreeMap<String, Vec<u8>>, u64);
 
 impl Files for Small {
@@ -335,7 +339,8 @@ fn the_archive_tells_the_end_of_a_backlog_from_a_gap_and_a_fork() {
     }
     let unreadable = BacklogReader::new(files.list(), |_: &str| Err(()));
     assert_eq!(unreadable.after(cursor(3)), Err(()));
-    // The engine is in the middle of writing a record.
+    // Simulate a file that the engine is still writing. The reader must treat it as the end of the
+    // log.
     let (name, next) = sample_file(2, cursor(7), &entries[3..]);
     for content in damaged(&next) {
         files.insert(name.clone(), content);

@@ -1,4 +1,5 @@
-//! Raft's hard state: what a replica must remember after a restart, and whether that memory can be trusted.
+//! Saves Raft's hard state, which a replica must remember after a restart, and decides whether a
+//! saved state can be trusted.
 //!
 //! A stale volume, such as a restored snapshot, has an intact hard state without the later votes.
 //! To detect that, each save gets a version number, its *serial*, and the peers remember the
@@ -18,26 +19,28 @@ pub(crate) struct HardState {
     /// The entries that the replica must recover after a restart. `None` if it may have forgotten
     /// votes before it wrote this hard state.
     pub debt: Option<Debt>,
-    /// See `AppliedPosition::data_id`; 0 if no applied position is valid.
+    /// The id that the log position in the store's files must carry to be valid, or 0 if no
+    /// position is valid. See `AppliedPosition::data_id`.
     pub data_id: u64,
 }
 
-/// The highest hard state serial that a peer has reported to this replica.
+/// The highest version number (serial) of a peer's hard state that the peer has reported to this
+/// replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PeerSerial {
     /// A hash of the peer's rack.
     pub rack: u64,
-    /// The peer's incarnation that has saved this serial; [`NodeId::NONE`] if that incarnation has
+    /// The id of the peer's process that saved this serial, or [`NodeId::NONE`] if that process has
     /// ended.
     pub start: NodeId,
     pub serial: u64,
 }
 
-/// This many peers fit into the single disk sector that a host writes.
+/// The most peers whose serials are saved. The file must fit into a single disk sector.
 const MOST_PEERS: usize = 16;
 
-/// The content of the file. Format 2 adds the peers, which older releases ignore. Only a durable
-/// ring writes format 2.
+/// The content of the hard state's file. Format 2 adds the peers' serials, which older releases
+/// ignore. Only a ring that syncs every write uses format 2.
 #[derive(Default)]
 struct Content {
     own: (u64, HardState),
@@ -47,22 +50,24 @@ struct Content {
 /// Whether the hard state that was found at startup is known to be the newest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Trust {
-    /// No peer that knew an earlier incarnation has sent a heartbeat yet.
+    /// No heartbeat has arrived yet from a peer that knew this replica before the restart.
     Unchecked,
-    /// A peer knows no newer hard state. Another peer still may.
+    /// One peer has reported that it knows no newer hard state of this replica. Another peer may
+    /// still know one.
     Vouched,
-    /// The replica's admission no longer depends on that hard state.
+    /// The question no longer matters, because the replica does not rely on that hard state to
+    /// count towards a majority.
     Settled,
 }
 
-/// The file of the hard state. Only one save is in flight at a time.
+/// Tracks the file that holds the hard state. Only one save is in flight at a time.
 #[derive(Debug, Clone)]
 pub(crate) struct HardStateFile {
     saved: (u64, HardState),
     saving: Option<(u64, HardState)>,
     trust: Trust,
-    /// The serial that was found at startup, and the highest serial that any earlier incarnation is
-    /// known to have had.
+    /// The serial (version number) of the file at startup. The next field is the highest serial
+    /// that this replica is known to have had before the restart.
     found: u64,
     highest: u64,
     peers: Vec<PeerSerial>,
@@ -108,8 +113,8 @@ impl HardStateFile {
         &self.peers
     }
 
-    /// Sets the peers' serials for the next save. If the volume `has_new_data`, that save also gets
-    /// a new serial of its own.
+    /// Sets the peers' serials (the version numbers of their hard states) for the next save. With
+    /// `has_new_data`, that save also increases this replica's own serial.
     pub(super) fn note_peers(&mut self, mut peers: Vec<PeerSerial>, has_new_data: bool) {
         peers.truncate(MOST_PEERS);
         self.has_new_peers |= self.peers != peers;
@@ -125,7 +130,8 @@ impl HardStateFile {
         self.saving.is_some()
     }
 
-    /// The serial that peers may remember; 0 until this incarnation has saved a new serial.
+    /// The hard state's version number to report to the peers. It is 0 until this process has saved
+    /// a new version.
     pub(crate) fn serial(&self) -> u64 {
         if self.saved.0 > self.found {
             self.saved.0
@@ -138,13 +144,15 @@ impl HardStateFile {
         self.trust != Trust::Unchecked
     }
 
-    /// Records that the replica was admitted without relying on the hard state.
+    /// Records that the replica counts towards a majority again without relying on the hard state
+    /// from before its restart.
     pub(super) fn settle(&mut self) {
         self.trust = Trust::Settled;
     }
 
-    /// Handles a peer's report that it has seen serials up to `known` from earlier incarnations.
-    /// Returns whether that shows the hard state to be stale while the admission depends on it.
+    /// Handles a peer's report that it saw this replica's hard state up to version `known` before
+    /// the restart. Returns true if the replica relies on the saved hard state, and the report
+    /// shows that state to be stale.
     pub(super) fn is_exposed_by(&mut self, known: u64) -> bool {
         self.highest = self.highest.max(known);
         if known == 0 || self.trust == Trust::Settled {
@@ -168,11 +176,11 @@ impl HardStateFile {
         }
         (self.has_new_peers, self.has_new_data) = (false, false);
         let serial = match (self.is_trusted(), has_changed) {
-            // Keep the serial. Otherwise a stale volume could restart until its serial exceeds what
-            // its peers remember.
+            // Do not increase the version of an untrusted hard state. Otherwise a replica with a
+            // stale volume could restart until its version exceeds the one that its peers remember.
             (false, _) => self.found,
-            // Only the peers' serials have changed. A new serial would make the peers save too, and
-            // that would never end.
+            // Keep the version if only the peers' versions have changed. A new version would make
+            // the peers save too, and that would never end.
             (true, false) => self.saved.0,
             (true, true) => self.saved.0.max(self.highest).saturating_add(1),
         };
@@ -193,13 +201,14 @@ impl HardStateFile {
     }
 }
 
-/// The entries that a replica may have confirmed before it restarted or lost its store. Raft syncs
-/// such entries. Here the replica must get them back (*pay its debt*) before it counts towards a
-/// majority.
+/// The entries that a replica may have acknowledged before it restarted or lost its store. Raft
+/// would have synced them to disk. Here the replica must get them back (*pay its debt*) before it
+/// counts towards a majority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Debt {
     pub history: u64,
-    /// The last of these entries; `None` if it may be any entry up to the promised term.
+    /// The last of these entries. `None` if it is unknown, and may be any entry up to the replica's
+    /// saved term.
     pub up_to: Option<EntryId>,
 }
 

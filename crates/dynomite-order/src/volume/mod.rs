@@ -1,5 +1,5 @@
-//! Raft's persistent state: what survives a restart. The replica does no IO, and hands its host a
-//! [`VolumeJob`] instead.
+//! Manages Raft's persistent state, which survives a restart. The replica does no IO itself. It
+//! hands each [`VolumeJob`] to the program that embeds it.
 //!
 //! | type | stored as | holds | if it is lost or corrupt |
 //! |---|---|---|---|
@@ -19,7 +19,7 @@ use crate::limits::MESSAGE_BYTES;
 use crate::log::{Cursor, Log, Run};
 use crate::output::{Outbox, Output, VolumeCondition, VolumeJob};
 
-/// A replica's view of its volume.
+/// What a replica knows about its volume, and what it has asked to be written there.
 #[derive(Debug, Clone)]
 pub(crate) struct Volume {
     hard_state: HardStateFile,
@@ -27,13 +27,16 @@ pub(crate) struct Volume {
     saving_ticks: u32,
     condition: VolumeCondition,
     data_id: u64,
-    /// The size limit that was last sent to the backlog, and the last entry that was sent to it.
+    /// The size limit that was last sent to the replication backlog on disk. The next field is the
+    /// last entry that was sent to that backlog.
     limit: Option<u64>,
     archived: LogIndex,
-    /// The first and the last index of the uncommitted entries that were last sent to the backlog.
+    /// The first and the last index of the uncommitted entries that were last sent to the backlog,
+    /// ahead of a shutdown.
     held: (LogIndex, LogIndex),
     has_recalled: bool,
-    /// The last log index when the serial was last increased because the log had grown.
+    /// The last log index at the time when the hard state last got a new version number because the
+    /// log had grown.
     renewed_at: LogIndex,
 }
 
@@ -94,7 +97,9 @@ impl Volume {
         }
     }
 
-    /// See [`HardStateFile::note_peers`]. `last` is the end of the log, whenever a new serial may be due.
+    /// See [`HardStateFile::note_peers`]. The caller passes the last log index as `last` at
+    /// intervals. If the log has grown since the previous time, the hard state gets a new version
+    /// number.
     pub(crate) fn renew_serials(&mut self, peers: Vec<PeerSerial>, last: Option<LogIndex>) {
         let has_grown = last.is_some_and(|it| std::mem::replace(&mut self.renewed_at, it) != it);
         self.hard_state.note_peers(peers, has_grown);
@@ -104,12 +109,14 @@ impl Volume {
         self.data_id
     }
 
-    /// Records that the store's data was replaced, so that the replica has a new log or no log.
+    /// Records that the store's data was replaced. The replica then has a new log or no log, so
+    /// none of its entries count as sent to the replication backlog.
     pub(crate) fn set_data_id(&mut self, data_id: u64) {
         (self.data_id, self.archived) = (data_id, LogIndex::ZERO);
     }
 
-    /// Invalidates earlier applied positions, although the log continues.
+    /// Invalidates the log positions that the store has saved so far. Unlike with `set_data_id`,
+    /// the replica keeps its log.
     pub(crate) fn change_data_id(&mut self, data_id: u64) {
         self.data_id = data_id;
     }
@@ -120,13 +127,14 @@ impl Volume {
         }
     }
 
-    /// The last entry that the backlog has; `None` without a backlog.
+    /// The last entry that was sent to the replication backlog on disk. `None` if there is no such
+    /// backlog.
     pub(crate) fn archived(&self) -> Option<LogIndex> {
         (self.limit > Some(0)).then_some(self.archived)
     }
 
-    /// Sends the backlog the newly committed entries. Unless `flushes` is set, it waits until they
-    /// fill a record.
+    /// Sends the newly committed entries to the replication backlog on disk. Unless `flushes` is
+    /// set, the entries wait until they add up to `MESSAGE_BYTES`.
     pub(crate) fn archive(&mut self, log: &Log, flushes: bool, out: &mut Outbox) {
         self.archived = self.archived.min(log.committed()).max(log.first());
         while self.archived().is_some_and(|it| it < log.committed()) {
@@ -146,7 +154,8 @@ impl Volume {
         }
     }
 
-    /// Sends the backlog the uncommitted entries, because the process is about to exit.
+    /// Sends the uncommitted entries to the replication backlog on disk too, because the process is
+    /// about to exit.
     pub(crate) fn hold_uncommitted(&mut self, log: &Log, out: &mut Outbox) {
         let Some(after) = self.archived().filter(|it| *it < log.last()) else {
             return;
@@ -161,8 +170,8 @@ impl Volume {
         }
     }
 
-    /// Asks the backlog, once, for the last tally (running count of writes) from before the
-    /// restart.
+    /// Asks the replication backlog on disk for the running count of writes (the *tally*) from
+    /// before the restart. Only the first call has an effect.
     pub(crate) fn recall_tally(&mut self, out: &mut Outbox) {
         if !std::mem::replace(&mut self.has_recalled, true) {
             out.give(Job::Recall);

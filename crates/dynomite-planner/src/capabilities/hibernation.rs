@@ -1,8 +1,9 @@
 //! Stops all pods of a ring for `spec.hibernated`, and starts them again.
 //!
 //! All racks are scaled to zero together. Each node finishes its requests, saves its data and
-//! records its last write. At the next start, `recovery` lets the freshest replica of each token
-//! serve. No other step runs in between, because each would mistake the missing pods for a failure.
+//! records its last write. At the next start, the module `recovery` lets the freshest replica of
+//! each token serve. The rest of the reconcile is skipped while the ring is stopped, because it
+//! would mistake the missing pods for a failure.
 //!
 //! When the ring starts again, a rack keeps its old pod template until its nodes have proven their
 //! data. Nodes that start together are all `Failed` for a while, because none can copy from
@@ -35,7 +36,8 @@ pub(crate) fn hibernate(pass: &Pass<'_>) -> Step {
     }
 }
 
-/// The plan's wait that reports a ring as stopping or stopped, if there is one.
+/// Finds the entry in the plan's `waits` which reports that the ring is stopping or has stopped for
+/// hibernation.
 pub(crate) fn wait(plan: &Plan) -> Option<&Wait> {
     let mut waits = plan.waits.iter().map(|waiting| &waiting.wait);
     waits.find(|wait| matches!(wait.reason(), reason::HIBERNATING | reason::HIBERNATED))
@@ -43,7 +45,8 @@ pub(crate) fn wait(plan: &Plan) -> Option<&Wait> {
 
 fn stop(pass: &Pass<'_>, sets: &[&StatefulSet]) -> Step {
     let mut step = Step::default();
-    // Once one rack has stopped, the other racks stop too, regardless of what their nodes report.
+    // Skip the safety checks once one rack has stopped. The other racks must then stop too,
+    // whatever their nodes report.
     let has_begun = sets.iter().any(|set| is_stopped(set));
     if !has_begun {
         match may_stop(pass) {
@@ -97,15 +100,15 @@ pub(crate) fn delays_template(pass: &Pass<'_>, rack: &str, wanted: &StatefulSet)
     let nodes = || pass.ring.of_rack(rack);
     let set = nodes().find_map(|node| node.set)?;
     let is_edited = is_waking(set) && objects::changes_template(set, wanted);
-    // A crashing node gets the new template at once, because the edit may be the fix. That does not
-    // apply to a pod with an external blocker, which often clears by itself, as when machines are
-    // added.
+    // Let a crashing node get the new template at once, because the edit may be the fix. That does
+    // not apply to a pod that Kubernetes cannot start, for example for lack of machines, because
+    // that often clears by itself.
     let crashes = |node: &Node<'_>| node.cannot_serve() && node.blocker.is_none();
     if !is_edited || nodes().any(crashes) || pass.cluster.skips_checks() {
         return None;
     }
-    // If the rack has grown, ignore its new nodes: they get their pods only together with the new
-    // template.
+    // If the rack has grown, ignore its new nodes, because they get their pods only together with
+    // the new template.
     let pods = usize::try_from(set.spec.as_ref()?.replicas?).ok()?;
     let node =
         nodes().find(|node| node.ordinal < pods && !node.proven() && !node.waits_for_gate())?;
@@ -166,7 +169,7 @@ fn obstacle(pass: &Pass<'_>) -> Option<Notice> {
     ))
 }
 
-/// The `StatefulSet` with another number of replicas. Its pod template is unchanged, so that a
+/// A copy of the `StatefulSet` that is scaled to `pods`. Its pod template is unchanged, so that a
 /// change of the spec never reaches all pods at once and unchecked.
 fn scaled(pass: &Pass<'_>, set: &StatefulSet, pods: usize) -> Object {
     let mut annotations = set.annotations().clone();
@@ -288,7 +291,8 @@ mod tests {
         assert_eq!(pods(&world), before);
     }
 
-    /// A ring that was edited during its hibernation, and whose nodes have no proof yet.
+    /// A ring whose spec was edited during its hibernation, and that is starting again. Its nodes
+    /// have no proof yet.
     fn edited_and_waking() -> FakeCluster {
         let mut world = FakeCluster::settled(3, 1);
         world.slow = world.observed.pods.keys().cloned().collect();

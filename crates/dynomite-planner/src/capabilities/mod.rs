@@ -1,10 +1,10 @@
-//! What the operator can do to a ring. `steps` calls these capabilities, in another order than that
-//! of the table below.
+//! Implements the *capabilities*: the things that the operator can do to a ring. The module `steps`
+//! calls them, and its sequence differs from that of the table below.
 //!
 //! # Layers
 //!
 //! A capability uses only the capabilities below it in this table. To learn whether other work is
-//! under way, it asks `turns`.
+//! under way, it asks the module `turns`.
 //!
 //! | module | what it does |
 //! |---|---|
@@ -15,9 +15,9 @@
 //! | `removed_racks` | deletes the racks that left the spec |
 //! | `replacement` | replaces a node that has lost its machine or its volume |
 //! | `roll` | resizes or replaces outdated pods |
-//! | `repair` | compares replicas, and renews nodes that have missed writes |
+//! | `repair` | compares replicas, and resyncs nodes that have missed writes |
 //! | `warm_up` | decides where a node gets its data, also after all replicas were down |
-//! | `restore` | exchanges the ring's data for a backup |
+//! | `restore` | replaces the ring's data with a backup |
 //! | `backup` | takes, verifies and deletes backups |
 
 pub(crate) mod access;

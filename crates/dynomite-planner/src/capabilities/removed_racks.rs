@@ -9,8 +9,8 @@ use crate::turns::racks::is_leaving;
 use crate::wait::Wait;
 use crate::{reason, safety};
 
-/// Deletes at most one rack in a pass. Its volumes stay, so that a removal by mistake can be
-/// undone.
+/// Deletes at most one removed rack per reconcile. The rack's volumes stay, so that a removal by
+/// mistake can be undone.
 pub(crate) fn retire(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     let rack = safety::next_to_leave(pass.ring).unwrap_or_default();
@@ -61,11 +61,11 @@ fn services(pass: &Pass<'_>, step: &mut Step) {
     }
 }
 
-/// The nodes of removed racks that are still running, as peers. They get all writes, because
-/// clients may still read from them.
+/// The peer list entries for removed racks that are still running. Their nodes get all writes,
+/// because clients may still read from them.
 ///
-/// Such a rack is listed with all its tokens. Otherwise the engines would give the range of a missing node to its
-/// neighbour, which would answer for keys that it does not own.
+/// Such a rack is listed with all its tokens, even if some of its nodes are gone. Otherwise the
+/// engines would assign a missing node's keys to its neighbour, which does not have them.
 pub(crate) fn leaving_peers(pass: &Pass<'_>) -> Vec<Peer> {
     let (cluster, mut peers) = (pass.cluster, Vec::new());
     let running = || pass.ring.leaving.iter().filter(|it| it.address().is_some());
@@ -107,7 +107,7 @@ mod tests {
         world.settle();
         assert!(!world.observed.stateful_sets.contains_key("ring-c"));
         assert!(!world.observed.services.contains_key("ring-c"));
-        // The rack's volume claims are kept, and so are its entries in the token record.
+        // The rack's volume claims are kept, and so are its entries in the ConfigMap of tokens.
         assert!(world.observed.claims.contains_key("data-ring-c-0"));
         let record = &world.observed.config_maps["ring-tokens"].data;
         assert!(record.as_ref().expect("data")["tokens.json"].contains("ring-c-1"));
@@ -152,8 +152,8 @@ mod tests {
         }
     }
 
-    /// A ring of three racks that shrinks to rack `a`. `has` gives, for each node, the writes that
-    /// it has received from the coordinator `of`.
+    /// A ring of three racks that shrinks to rack `a`. For each node, `has` gives the writes that
+    /// it has received from the node named `of`.
     fn only_a(of: &str, has: [Source; 3]) -> FakeCluster {
         let mut world = FakeCluster::settled(3, 1);
         let incarnation = format!("{}-engine", world.pod_uid(of));

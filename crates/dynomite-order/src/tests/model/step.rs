@@ -1,8 +1,9 @@
-//! The protocol, one step at a time.
+//! Defines the steps that a replica can take in the model checker's version of the consensus
+//! protocol.
 //!
-//! The log of a term has one author and only grows, and any prefix of it may reach any replica at
-//! any time, or never. That covers loss, delay and partitions without a model of the network. Any
-//! replica may become a candidate at any time, which covers all timers.
+//! Only one replica writes the log of a term, and that log only grows. Any prefix of it may reach
+//! any replica at any time, or never. That covers loss, delay and partitions without a model of the
+//! network. Any replica may become a candidate at any time, so the model needs no timers.
 
 use super::state::{
     Admission, Bounds, Content, Entry, KEYS, List, Replica, Request, Role, Rule, State, Store,
@@ -12,34 +13,36 @@ use super::state::{
 use super::durability::{Found, can_join};
 use super::restart::Restart;
 
-/// What one replica does.
+/// One atomic action of one replica in the model.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Step {
-    /// Executes a request, as an elected or an unelected leader.
+    /// Executes a request as a leader. The leader may be elected, or may lead without a majority.
     Execute(u8),
-    /// Adopts a prefix of a term's log, and confirms it.
+    /// Adopts a prefix of a term's log, and confirms (acknowledges) that prefix to the term's
+    /// leader.
     Take {
         term: u8,
         length: u8,
     },
-    /// Fetches committed entries of a term from any backlog, whatever its promised term. It
-    /// confirms nothing.
+    /// Fetches committed entries of a term from any replication backlog, even if this replica has
+    /// already seen a later term. The replica does not acknowledge these entries to a leader.
     Backfill {
         term: u8,
         length: u8,
     },
-    /// Reads its own store, as a follower.
+    /// Serves a read from its own store, as a follower.
     ReadOwn(u8),
     /// Gives this follower a read index.
     GiveIndex(usize),
     AnswerOwn,
-    /// Confirms the next entry of its leader on receipt.
+    /// Confirms its leader's next entry on receipt, which means before its store has executed the
+    /// entry.
     Receive,
     /// The replica's store executes the next entry that was confirmed on receipt.
     Apply,
-    /// Adopts the log of another replica that leads unelected.
+    /// Adopts the log of another replica that leads without having won an election.
     FollowUnelected(usize),
-    /// Fetches the values of damaged keys.
+    /// Fetches the correct values of the keys that are damaged in its store.
     Fetch,
     /// As the leader, replays the writes that another replica has acknowledged at `DC_ONE`.
     Merge(usize),
@@ -47,19 +50,21 @@ pub(super) enum Step {
     Vote(u8),
     Win,
     Restart(Restart),
-    /// Loses its power in a durable ring, and resumes from its files.
+    /// Loses power in a ring that syncs every write, and restarts from its store's files.
     PowerCut(Found),
-    /// As a new leader, syncs the applied position of its term.
+    /// As a new leader, syncs a marker to its store's files which shows that it leads this term.
     Mark,
-    /// Writes its full copy from memory to its files.
+    /// Saves the data that it has copied from a donor, which so far is only in memory, to its
+    /// files.
     WriteCopy,
     /// Finds that it has recovered all entries that it may have confirmed before its restart.
     Pay,
     /// Copies the store of any other replica.
     Copy(usize),
-    /// As the leader, writes the entry for another replica's admission.
+    /// As the leader, appends the entry that lets a restarted replica count towards majorities
+    /// again.
     Propose(usize),
-    /// Learns that it is admitted.
+    /// Learns that it is admitted, so that it counts towards majorities again after its restart.
     Admitted,
 }
 
@@ -117,8 +122,9 @@ impl<const N: usize> State<N> {
                 let has_joined = other.promised <= own.promised;
                 let is_proposed =
                     matches!(other.admission, Admission::Proposed(term, _) if term >= own.promised);
-                // Write no admission entry for a replica that only has to catch up. Copies are
-                // unlimited in a durable ring, so the search would never end.
+                // In a durable ring, write no admission entry for a replica that only has to catch
+                // up. Such a ring allows any number of full copies, so the state search would never
+                // end.
                 let pays = bounds.is_durable() && matches!(other.admission, Admission::Owes(_));
                 when(
                     has_joined && !other.is_admitted() && !is_proposed && !pays,
@@ -149,7 +155,8 @@ impl<const N: usize> State<N> {
             if its.is_closed || !can_join(&own.log, &its.log) {
                 continue;
             }
-            // Entries from before the term arrive one by one only if there is nothing to repair.
+            // A replica can take the entries from before the term one by one only if its log is a
+            // prefix of the term's log. Otherwise it must take them all at once.
             let first = if its.log.starts_with(&own.log) {
                 own.log.length()
             } else {
@@ -188,8 +195,8 @@ impl<const N: usize> State<N> {
             return false;
         }
         let Some(sent_in) = call.term else {
-            // Equal requests begin in id order. Any other order would give the same states with
-            // different ids.
+            // Start equal requests in the order of their ids. Any other order would only repeat the
+            // same states with different ids.
             let is_before = |other: u8| {
                 bounds.request(other) == bounds.request(id)
                     && self.calls[usize::from(other)].term.is_none()
@@ -365,15 +372,16 @@ impl<const N: usize> State<N> {
         self.count(|it| it.confirmed[usize::from(term)] >= number) >= Self::MAJORITY
     }
 
-    /// A request is answered as soon as a majority has its entry, with what the entry's author saw.
+    /// Answers each request whose entry a majority has. The answer is the value that the leader
+    /// which wrote the entry saw in its store.
     pub(super) fn answer_committed(&mut self, bounds: &Bounds, term: u8) {
         let log = self.terms[usize::from(term)].log;
         for (number, entry) in (1..).zip(log.iter()) {
             let (Content::Write(id) | Content::Read(id)) = entry.content else {
                 continue;
             };
-            // A write that is only in files above their known position has term 0 and no stored
-            // answer.
+            // Do not answer an entry of term 0. It stands for a write that is only in a store's
+            // files, beyond their recorded log position, so its answer was not stored.
             let is_due = entry.term > 0 && self.is_committed(term, number) && !bounds.is_at_one(id);
             let call = &mut self.calls[usize::from(id)];
             if is_due && call.answer.is_none() {
@@ -384,7 +392,8 @@ impl<const N: usize> State<N> {
     }
 }
 
-/// The writes at `DC_ONE` in a replica's uncommitted suffix, to keys that the leader has not written.
+/// The `DC_ONE` writes that `other` has and the leader can still replay. These are the writes after
+/// the point where the two logs diverge, to keys that the leader has not written since.
 fn mergeable(bounds: &Bounds, leader: &Replica, other: &Replica) -> Vec<u8> {
     let common = common(&leader.log, &other.log);
     let is_written = |key| writes(&leader.log[common..]).any(|id| bounds.key(id) == key);
@@ -393,8 +402,8 @@ fn mergeable(bounds: &Bounds, leader: &Replica, other: &Replica) -> Vec<u8> {
         .collect()
 }
 
-/// A replica adopts `log` and executes the entries that it is missing. The keys of its uncommitted
-/// suffix get the leader's `values`.
+/// Makes a replica adopt `log` and execute the entries that it is missing. The keys that its
+/// discarded entries have written get the leader's `values`.
 pub(super) fn take_log(bounds: &Bounds, own: &mut Replica, log: List<Entry>, values: Store) {
     let common = common(&own.log, &log);
     own.store = bounds.apply(own.store, &log[common..]);

@@ -1,4 +1,5 @@
-//! Three datacenters of real replicas, under seeded schedules of faults, switchovers and promotions.
+//! Tests three linked datacenters of real replicas under random faults, planned switchovers of the
+//! home, and forced promotions.
 
 use std::collections::VecDeque;
 
@@ -11,19 +12,20 @@ use crate::{CallerId, Message, Output, Protection};
 
 const NAMES: [&str; 3] = ["east", "west", "south"];
 
-/// A datacenter, and a replica in it.
+/// The index of a datacenter, and the index of a replica in it.
 type Place = (usize, usize);
 
 #[derive(Debug, Clone, Copy)]
 enum Trouble {
     Local(usize, Fault),
-    /// The messages between a datacenter and all others are held back, until its channels time out.
+    /// Holds back all messages between one datacenter and the others, until those connections time
+    /// out.
     Partition(usize),
-    /// One replica loses its channels, and the messages in flight on them.
+    /// One replica loses its connections to other datacenters, and the messages in flight on them.
     Unplug(Place),
     Mend,
-    /// A switchover: this datacenter's settings make it the home. Each replica gets the settings at
-    /// a different time.
+    /// A planned switchover that makes this datacenter the home. Each replica gets the new settings
+    /// at a different time.
     Switch(usize),
     Force(usize),
 }
@@ -31,7 +33,8 @@ enum Trouble {
 #[derive(Clone)]
 struct Channel {
     id: CallerId,
-    /// Each end, with its incarnation and the messages in flight to it.
+    /// The two ends of this connection between datacenters. Each has the replica, the number of its
+    /// process start, and the messages in flight to it.
     ends: [(Place, u64, VecDeque<Message>); 2],
     is_up: bool,
 }
@@ -44,7 +47,8 @@ struct Globe {
     partitioned: Vec<usize>,
     unplugged: Vec<Place>,
     desired_values: VecDeque<(Place, DesiredHome)>,
-    /// The datacenter and the number of the last epoch that was asked for.
+    /// The datacenter that was last asked to be the home, and the home's epoch (generation number)
+    /// in that request.
     home: (usize, u16),
     forced: [bool; 3],
     round: u64,
@@ -52,7 +56,8 @@ struct Globe {
 }
 
 impl Globe {
-    /// Three rings with different histories. The first ring is then configured as the home.
+    /// Creates three independent rings, and then configures the first ring as the home of all
+    /// three.
     fn new(racks: [usize; 3], has_volumes: bool, without: Option<Protection>) -> Self {
         let sides = NAMES
             .into_iter()
@@ -123,8 +128,8 @@ impl Globe {
             Trouble::Unplug(place) => self.unplugged.push(place),
             Trouble::Mend => (self.partitioned, self.unplugged) = (Vec::new(), Vec::new()),
             Trouble::Switch(side) | Trouble::Force(side) => {
-                // Once forced, a datacenter stays forced, because a promotion gets stuck if the
-                // force is withdrawn half-way.
+                // Keep the force flag of a datacenter once it is set, because a forced promotion
+                // gets stuck if the flag is withdrawn half-way.
                 self.forced[side] |= matches!(trouble, Trouble::Force(_));
                 let is_forced = self.forced[side];
                 if is_forced {
@@ -179,7 +184,7 @@ impl Globe {
         }
     }
 
-    /// Plays the role of the sidecars and the network for one channel.
+    /// Simulates the sidecars and the network for one connection between two datacenters.
     fn carry(&mut self, at: usize) {
         let Channel { id, ends, is_up } = &mut self.channels[at];
         let is_plugged = ends.iter().all(|it| !self.unplugged.contains(&it.0));
@@ -234,8 +239,8 @@ impl Globe {
         Ok(())
     }
 
-    /// Ends all faults. The last configured home must then be in force, and each datacenter must
-    /// serve a quorum read.
+    /// Ends all faults. Then checks that the datacenter that was last configured as the home is the
+    /// home, and that each datacenter serves a quorum read.
     fn recover(&mut self) -> Result<(), Violation> {
         self.inject(Trouble::Mend);
         self.sides
@@ -261,7 +266,8 @@ impl Globe {
                     self.sides[side].judged_by(&mut self.judge, |it| it.submit(0, false, true));
                 self.run_until(|globe| globe.judge.has_succeeded(id))
             };
-            // Retry once, because a leader that was just copied fails the requests of one timeout.
+            // Retry once, because a leader that has just loaded a full copy fails requests for one
+            // request timeout.
             read().or_else(|it| {
                 if it == Violation::NoRecovery {
                     read()
@@ -309,8 +315,9 @@ fn forced_promotions_end_with_one_home_and_equal_stores() {
     play_seeds(true);
 }
 
-/// The new home commits its first entry, and is then overruled by a forced promotion. Its backlog
-/// still has that entry when it becomes the home again.
+/// The new home commits its first entry, but then another datacenter is promoted by force, which
+/// voids that entry. The entry is still in the replication backlog when its datacenter becomes the
+/// home again.
 #[test]
 fn a_reader_leaves_a_source_whose_backlog_has_void_entries() -> Result<(), Violation> {
     use Trouble::{Force, Local, Switch};
@@ -337,12 +344,14 @@ fn a_switchover_fails_no_request_and_copies_nothing() -> Result<(), Violation> {
     Ok(())
 }
 
-/// The operator takes a node out of its Service as soon as the node reports that it needs a copy.
+/// No replica may ask for a full copy even briefly, because the operator would at once take its
+/// node out of the Service.
 #[test]
 fn no_reader_asks_for_a_copy_at_any_step_of_a_handover_in_the_home() -> Result<(), Violation> {
     let calm = Globe::new([3, 3, 1], true, None);
     let leader = (0..3).find(|it| calm.sides[0].is_leader(*it)).unwrap();
-    // The successor's store takes some time to become a primary.
+    // Slow down the other stores from each round in turn, because a real store takes some time to
+    // become the new leader's primary.
     for slow_from in 0..12 {
         let mut globe = calm.clone();
         globe.inject(Trouble::Local(0, Fault::Stop(leader)));
@@ -369,7 +378,9 @@ fn no_reader_asks_for_a_copy_at_any_step_of_a_handover_in_the_home() -> Result<(
 #[test]
 fn rejected_effects_cost_no_datacenter_a_copy() -> Result<(), Violation> {
     let mut globe = Globe::new([3, 3, 1], true, None);
-    // The readers get the repair entry together with the faulty effect, even from a backlog.
+    // The home's leader writes a faulty entry, and then an entry that repairs the key. Other
+    // datacenters must get both together, even if they read them from a replication backlog after a
+    // partition.
     for trouble in [Trouble::Mend, Trouble::Partition(1)] {
         globe.inject(trouble);
         globe.inject(Trouble::Local(0, Fault::LoseKey));
@@ -399,7 +410,8 @@ fn an_effect_that_is_rejected_at_any_step_of_a_switchover_costs_no_copy() {
         globe.load(0);
         assert_eq!((globe.recover(), globe.copies), (Ok(()), 0), "{rounds}");
     }
-    // In this schedule, the next home would campaign before its stores have rejected the effect.
+    // Also try a schedule in which the next home would hold its election before its stores have
+    // rejected the faulty entry.
     let schedule = [
         (Trouble::Local(1, Fault::Stop(2)), 8),
         (Trouble::Switch(1), 2),
@@ -446,8 +458,8 @@ fn an_heir_that_copies_the_sealed_home_fails_no_write() -> Result<(), Violation>
     globe.run_until(|it| it.judge.has_succeeded(id))
 }
 
-/// The reader loses its channels before it gets the repair entry, and so also misses the seal that
-/// ends the old home's log.
+/// A replica in another datacenter loses its connections to the home before it gets the entry that
+/// repairs its damaged key. So it also misses the *seal*, the entry that ends the old home's log.
 #[test]
 fn a_damaged_reader_recovers_when_its_datacenter_becomes_the_home() -> Result<(), Violation> {
     use Trouble::{Local, Mend, Partition, Switch, Unplug};
@@ -474,8 +486,8 @@ fn a_leader_that_was_frozen_in_a_repair_soon_repairs_again() -> Result<(), Viola
     ])
 }
 
-/// In the next home, the only replica that has read the seal loses its store. So the other replica
-/// must read from the former home.
+/// In the next home, only one replica has read the old home's final entry, and that replica loses
+/// its store. So the other replica must read the entry from the old home.
 #[test]
 fn a_lagging_heir_does_not_wait_for_a_source_that_has_restarted() -> Result<(), Violation> {
     use Trouble::{Local, Switch, Unplug};
@@ -573,7 +585,7 @@ fn a_promoted_side_counts_its_writes_when_the_old_home_outbids_it() -> Result<()
     Ok(())
 }
 
-/// Schedules in which each pair of faults strikes in each round of a switchover.
+/// Schedules that inject each pair of faults at each step of a switchover of the home.
 fn handovers_in_trouble() -> impl Iterator<Item = Vec<(Trouble, u32)>> {
     let pairs = (0..3).flat_map(|index| {
         let lose = |side| Trouble::Local(side, Fault::Isolate(index));

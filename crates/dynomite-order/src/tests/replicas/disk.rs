@@ -1,4 +1,5 @@
-//! The volume of a replica, which completes its jobs only now and then.
+//! Simulates the volume of a replica. It completes the replica's reads and writes only now and
+//! then, like a slow disk.
 
 use std::collections::BTreeMap;
 

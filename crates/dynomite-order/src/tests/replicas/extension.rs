@@ -1,5 +1,5 @@
-//! An extension that does nothing, because the consensus must be correct without the layer above
-//! it.
+//! Provides an [`Extension`] that does nothing, so that the tests check the consensus without the
+//! features that are built on top of it.
 
 use dynomite_protocol::home::HomeFacts;
 use dynomite_protocol::order::LogIndex;

@@ -1,7 +1,8 @@
-//! The test oracle: checks the invariants, as far as clients, stores and readers can observe them.
+//! The test oracle. It checks the invariants of the consensus, as far as clients, stores and
+//! readers of the log can observe them.
 //!
-//! Each tolerated exception cites its place in `docs/reference/` or in
-//! `docs/internals/consensus.md`.
+//! Wherever the oracle tolerates an exception, a comment cites the page that allows it, in
+//! `docs/reference/` or `docs/internals/consensus.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,13 +18,13 @@ use crate::{Cursor, Operation, ReadError, Replica};
 pub(super) enum Violation {
     NotLinearizable,
     ExecutedTwice,
-    /// Two stores with the same last entry differ.
+    /// Two stores have executed the log up to the same entry, but hold different data.
     StoresDiffer,
     /// Two replicas have committed different entries.
     CommitsDiffer,
-    /// A new history has begun without the record of a loss.
+    /// The replicas have begun a new, unrelated log without recording that writes may be lost.
     NoRecord,
-    /// The faults are over, and the replicas do not return to equal stores and quorum reads.
+    /// All faults have ended, but the stores stay different or quorum reads keep failing.
     NoRecovery,
 }
 
@@ -31,8 +32,9 @@ pub(super) fn require(holds: bool, otherwise: Violation) -> Result<(), Violation
     holds.then_some(()).ok_or(otherwise)
 }
 
-/// Whether the replica claims that its store has exactly the entries of its position. A store that has rejected an
-/// effect "leaves reads of those keys to other racks" (`recovery.md`).
+/// Whether the replica claims that its store holds exactly the result of its log. That is not so
+/// after the store has rejected a replicated command: the replica then "leaves reads of those keys
+/// to other racks" (`recovery.md`).
 pub(super) fn is_settled(replica: &Replica<ListStore, Inert>) -> bool {
     let keys = [[0].as_slice(), &[1]].map(Bytes::from_static);
     replica.store().is_settled() && !keys.iter().any(|key| replica.doubts(key))
@@ -51,29 +53,32 @@ fn quorum_list(replica: &Replica<ListStore, Inert>) -> &[u8] {
 
 #[derive(Clone, Default)]
 pub(super) struct Judge {
-    /// The longest list that a quorum request has returned.
+    /// The longest list that a quorum request has returned. Every write in it counts as
+    /// acknowledged.
     acknowledged: Bytes,
-    /// For each unanswered quorum request, the minimum length of its answer.
+    /// For each unanswered quorum request, the minimum length of the list that it must return.
     open: BTreeMap<u64, usize>,
     last_id: u8,
-    /// The lists after each entry, keyed by the entry and by the id of the store's initial data
-    /// (its `base`).
+    /// The data that a store held after each log entry, for comparison with other stores. The key
+    /// is the id of the store's initial data (its `base`), and the entry.
     stores: BTreeMap<(u64, EntryId), Lists>,
-    /// The `base` of the last elected leader.
+    /// The id of the initial data in the last elected leader's store.
     base: Option<u64>,
-    /// The cursor of a log reader that asks every replica.
+    /// The position of a simulated reader of the committed log, which asks every replica for
+    /// entries.
     cursor: Option<Cursor>,
     read: Vec<u8>,
-    /// After a recorded loss, the reader has not yet got the values with which the key continues.
+    /// A loss was recorded, and the log reader has not yet got the key's new complete value.
     awaits_values: bool,
     losses: BTreeSet<(u64, u64)>,
-    /// Too few replicas are admitted to know every committed write.
+    /// So many replicas have restarted that the others may not have every committed write.
     has_forgotten: bool,
-    /// The `base` of each store with which replicas have continued after a recorded loss, and the
-    /// term of the last such loss.
+    /// For each recorded loss, the id of the data (`base`) with which the replicas continued. The
+    /// next field is the term of the last such loss.
     recorded_bases: BTreeSet<u64>,
     recovered_in: Term,
-    /// A forced promotion loses "the writes that had not reached it" (`consistency.md`).
+    /// A datacenter was promoted by force, so lost writes are allowed: it loses "the writes that
+    /// had not reached it" (`consistency.md`).
     may_fork: bool,
 }
 
@@ -90,14 +95,15 @@ impl Judge {
         for loss in replica.losses() {
             match loss.cause {
                 _ if !self.losses.insert((loss.id, loss.at)) => {}
-                // "The token goes on without the rejected command, and records that" (`recovery.md`).
+                // Allow this loss, because "the token goes on without the rejected command, and
+                // records that" (`recovery.md`).
                 LossCause::Rejected => {
                     self.go_on_with(&[]);
                     self.awaits_values = true;
                 }
-                // If too few replicas are admitted, "writes that only the restarted replicas had
-                // are lost" (`consensus.md`). The surviving store determines which writes must
-                // still be kept.
+                // If too many replicas have restarted, "writes that only the restarted replicas had
+                // are lost" (`consensus.md`). So from here on, expect only the writes in the
+                // surviving store.
                 LossCause::GivenUp if self.has_forgotten => self.note_recovery(replica),
                 _ => {}
             }
@@ -115,7 +121,8 @@ impl Judge {
         }
     }
 
-    /// Records that the token continues with this replica's store, and that the loss was recorded.
+    /// Accepts a recorded loss: from now on, the oracle expects the token to continue with this
+    /// replica's data.
     pub(super) fn note_recovery(&mut self, replica: &Replica<ListStore, Inert>) {
         self.recorded_bases
             .extend(replica.position().map(|it| it.base));
@@ -128,7 +135,9 @@ impl Judge {
         (self.cursor, self.read) = (None, Vec::new());
     }
 
-    /// "Stores may differ when the order begins" (`consensus.md`), until each follower has copied the leader.
+    /// Checks that a leader starts from different initial data (`base`) than the previous leader
+    /// only after a recorded loss. Followers may differ until they have copied the leader: "Stores
+    /// may differ when the order begins" (`consensus.md`).
     fn check_leader(
         &mut self,
         replica: &Replica<ListStore, Inert>,
@@ -141,7 +150,8 @@ impl Judge {
         Ok(())
     }
 
-    /// A new judge for the same coordinators, which have written nothing so far.
+    /// A new oracle that expects no writes yet. It continues the request ids, so that the same
+    /// clients can use it.
     pub(super) fn next(&self) -> Self {
         Self {
             last_id: self.last_id,
@@ -182,8 +192,8 @@ impl Judge {
         !self.open.contains_key(&id)
     }
 
-    /// A request that gets an error "may have taken effect" (`recovery.md`), so it still counts as
-    /// unanswered.
+    /// Checks an answer against the acknowledged writes. A request that gets an error "may have
+    /// taken effect" (`recovery.md`), so it still counts as unanswered.
     pub(super) fn check_answer(&mut self, id: u64, answer: Bytes) -> Result<(), Violation> {
         if answer != ERROR
             && let Some(least) = self.open.remove(&id)
@@ -234,12 +244,13 @@ impl Judge {
         else {
             return Ok(());
         };
-        // Old files and backlogs may still have the writes that were recorded as lost, until a
-        // leader replaces them.
+        // Skip a replica whose log predates the last recorded loss. Its files and its replication
+        // backlog may still have the lost writes, until a leader replaces them.
         if position.elected.term < self.recovered_in || self.base != Some(position.base) {
             return Ok(());
         }
-        // A reader begins with a copy of a store that has exactly the committed entries.
+        // Start the simulated log reader from a copy of a store that has exactly the committed
+        // entries.
         let may_begin = position.last == position.committed && is_settled(replica);
         if self.cursor.is_none() && may_begin {
             (self.cursor, self.read) = (Some(position.into()), quorum_list(replica).to_vec());
@@ -250,8 +261,8 @@ impl Judge {
         match reader.after(cursor) {
             Ok(entries) => {
                 for (cursor, effects) in entries {
-                    // In a switchover, the next home drops the entries that the former home has
-                    // written after the seal. So they must be empty.
+                    // The former home may write entries after the *seal*, which ends its log in a
+                    // switchover. Require them to be empty, because the next home drops them.
                     if cursor.entry.term.heir().is_some() {
                         require(effects.is_empty(), Violation::CommitsDiffer)?;
                         continue;
@@ -266,7 +277,8 @@ impl Judge {
                 }
             }
             Err(ReadError::Diverged) => {
-                // A store that awaits a repair is behind its log, which may already end with the seal.
+                // Look for the seal (the home's final entry) in the log, not in the store. A store
+                // that waits for a repair of its keys is behind its log.
                 let unapplied = reader.after(position.into()).into_iter().flatten();
                 let last = unapplied
                     .last()
@@ -274,10 +286,11 @@ impl Judge {
                 let is_after_seal = last.term.heir().is_some() && cursor.entry.term > last.term;
                 require(is_after_seal, Violation::CommitsDiffer)?;
             }
-            // The reader asks another replica.
+            // Ignore other errors, because a real reader would ask another replica.
             Err(_) => {}
         }
-        // After a copy, no replica may have the reader's next entry.
+        // Require only that the reader agrees with the acknowledged writes, not that it has them
+        // all. After a full copy, its next entry may be on no replica.
         require(
             self.awaits_values || agree(&self.read, &self.acknowledged),
             Violation::CommitsDiffer,

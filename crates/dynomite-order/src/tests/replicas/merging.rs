@@ -1,10 +1,12 @@
-//! Unreplicated writes: writes at `DC_ONE` that only one replica has. Replica 0 leads at first.
+//! Tests that a `DC_ONE` write that only one replica has reaches the other replicas later. Replica
+//! 0 leads at first.
 
 use super::judge::Violation;
 use super::world::{FAILOVER_DURATION_ROUNDS, Fault, World};
 use crate::Protection;
 
-/// Whether a write of the cut-off replica 2 survives, if the leader's log begins after the partition.
+/// Returns whether a write of the isolated replica 2 survives, if the leader's log only begins
+/// after replica 2 was isolated.
 fn survives_new_leader(without: Option<Protection>) -> Result<bool, Violation> {
     let mut world = World::new(3, without);
     world.inject(Fault::Isolate(2));
@@ -35,7 +37,8 @@ fn a_leader_fetches_the_entries_that_a_merge_needs() {
     );
 }
 
-/// Whether a write of replica 2 reaches replica 0, if only a copy of replica 2 can pass it on.
+/// Returns whether a write of replica 2 reaches replica 0, if the only way is through replica 1,
+/// which has made a full copy of replica 2.
 fn passes_through_copy(without: Option<Protection>) -> Result<bool, Violation> {
     let mut world = World::new(3, without);
     world.inject(Fault::Isolate(2));

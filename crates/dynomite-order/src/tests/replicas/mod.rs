@@ -1,4 +1,5 @@
-//! Real replicas under every short schedule of faults, and under long seeded schedules.
+//! Tests that real replicas keep the invariants under every short sequence of faults, and under
+//! long random sequences.
 
 mod datacenters;
 mod disk;
@@ -19,7 +20,7 @@ use self::judge::Violation;
 use self::world::{FAILOVER_DURATION_ROUNDS, Fault, World};
 use crate::{Membership, Protection, identify};
 
-/// Faults, each with the number of rounds until the next fault.
+/// A sequence of faults, each with the number of simulation rounds until the next fault.
 type Schedule = Vec<(Fault, u32)>;
 
 fn after(mut world: World, schedule: &[(Fault, u32)]) -> Result<World, Violation> {
@@ -35,7 +36,7 @@ fn play(world: World, schedule: &[(Fault, u32)]) -> Result<(), Violation> {
     after(world, schedule)?.recover()
 }
 
-/// Plays the faults and stops of this seed at four replicas with volumes.
+/// Runs four replicas with volumes through the random faults and shutdowns that this seed selects.
 fn play_with_four_volumes(seed: u64) -> Result<(), Violation> {
     let world = World::lasting(4, None);
     let schedule = chosen(&world.faults_with_stops(), seed);
@@ -64,8 +65,8 @@ fn chosen<F: Copy>(faults: &[F], seed: u64) -> Vec<(F, u32)> {
 #[test]
 fn three_replicas_survive_every_pair_of_faults() {
     let world = World::new(3, None);
-    // The second fault strikes during writes in flight, during an election, or under the next
-    // leader.
+    // Choose the pauses so that the second fault strikes during writes in flight, during an
+    // election, or under the next leader.
     let pauses = if is_long() {
         (1..=30).chain([FAILOVER_DURATION_ROUNDS]).collect()
     } else {
@@ -96,7 +97,8 @@ fn two_to_five_replicas_survive_seeded_faults() {
     }
 }
 
-/// Connections come up in any order, so several first elections follow each other before a follower is admitted.
+/// In a new ring, connections come up in any order. So several elections may pass before any
+/// follower counts towards a majority, and that must not be reported as a loss.
 #[test]
 fn a_group_that_has_never_restarted_records_no_loss() -> Result<(), Violation> {
     for size in 3..=5 {
@@ -128,7 +130,8 @@ fn each_protection_of_the_replica_is_needed() {
         let harms = |schedule: &Schedule| {
             play(world.clone(), schedule).is_err_and(|it| it != Violation::NoRecovery)
         };
-        // Without a frozen store, a retry hardly ever reaches a leader that has the request.
+        // Also freeze stores, because otherwise a retry hardly ever reaches a leader that already
+        // has the request.
         let mut faults = world.faults();
         faults.extend((0..3).map(Fault::FreezeStore));
         let found = (0..5000).map(|seed| chosen(&faults, seed)).find(harms);
@@ -137,8 +140,8 @@ fn each_protection_of_the_replica_is_needed() {
     }
 }
 
-/// The candidate is frozen throughout a later term. It then gets that term's entries from an
-/// unelected leader, which has voted for another replica.
+/// A candidate is frozen throughout a later term. It then gets that term's entries from a replica
+/// that leads without a majority, and that has voted for a different candidate.
 #[test]
 fn a_stalled_candidate_does_not_win_with_the_votes_of_a_later_term() -> Result<(), Violation> {
     let calm = World::new(5, None);
@@ -169,7 +172,7 @@ fn a_stalled_candidate_does_not_win_with_the_votes_of_a_later_term() -> Result<(
     Ok(())
 }
 
-/// Two voters remain, and only one of them votes.
+/// Two voters remain after the candidate is removed, and only one of them votes for it.
 #[test]
 fn a_candidate_that_stops_being_a_voter_does_not_count_its_own_vote() -> Result<(), Violation> {
     let mut world = World::new(3, None);
@@ -191,8 +194,8 @@ fn a_candidate_that_stops_being_a_voter_does_not_count_its_own_vote() -> Result<
     Ok(())
 }
 
-/// In these schedules, a replica with a new copy can be elected before any leader has sent it the
-/// request ids.
+/// In these schedules, a replica that has just made a full copy can be elected before any leader
+/// has sent it the ids of the executed requests.
 #[test]
 fn a_new_copy_does_not_execute_a_request_that_it_has_already() {
     let world = World::new(3, None);
@@ -220,8 +223,8 @@ fn stops_power_cuts_and_old_volumes_lose_no_write() {
     }
 }
 
-/// After a series of elections, a leader hands over to the only replica that can merge the writes
-/// of a third replica.
+/// After a series of elections, a leader transfers its leadership. The successor is the only
+/// replica that can replay the unreplicated writes of a third replica.
 #[test]
 fn a_successor_wins_although_elections_must_pause() {
     let (three, four) = (World::new(3, None), World::new(4, None));
@@ -231,8 +234,8 @@ fn a_successor_wins_although_elections_must_pause() {
     assert_eq!(play(four, &schedule), Ok(()));
 }
 
-/// A leader that shuts down has announced its successor, which then hands over to the only replica
-/// that can merge.
+/// A leader that shuts down has announced its successor. That successor then transfers the
+/// leadership again, to the only replica that can replay some unreplicated writes.
 #[test]
 fn a_successor_is_named_only_until_the_next_leader_is_known() {
     assert_eq!(play_with_four_volumes(1_799_081_403), Ok(()));
@@ -270,7 +273,9 @@ fn no_client_waits_for_a_deferred_message() -> Result<(), Violation> {
         world.run(FAILOVER_DURATION_ROUNDS)?;
         for first in 0..size {
             let mut world = world.clone();
-            // The follower's confirmation is deferred, and so is the entry for the third replica.
+            // If a follower and the leader are a majority, no client waits for the follower's
+            // acknowledgement or for the entry to the third replica. So expect those messages to be
+            // deferred.
             let deferred = if world.is_leader(first) || size > 3 {
                 0
             } else {

@@ -1,5 +1,5 @@
-//! Follower reads: followers that answer quorum reads from their own stores. Replica 0 leads at
-//! first.
+//! Tests follower reads, in which a follower answers quorum reads from its own store. Replica 0
+//! leads at first.
 
 use super::judge::Violation;
 use super::world::{Fault, World};
@@ -12,7 +12,7 @@ fn with_data(size: usize, without: Option<Protection>) -> World {
     world
 }
 
-/// Returns whether the read came from the store of replica 1.
+/// Sends a quorum read to replica 1. Returns whether replica 1 answered it from its own store.
 fn read(world: &mut World) -> Result<bool, Violation> {
     let before = world.replica(1).follower_reads();
     world.submit(1, false, true);

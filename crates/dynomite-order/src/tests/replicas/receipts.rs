@@ -1,4 +1,5 @@
-//! Followers that confirm entries before their stores have executed them. Replica 0 leads at first.
+//! Tests followers that *confirm on receipt*: they acknowledge entries before their stores have
+//! executed them. Replica 0 leads at first.
 
 use dynomite_protocol::order::LossCause;
 
@@ -7,7 +8,8 @@ use super::world::{FAILOVER_DURATION_ROUNDS, Fault, World};
 use super::{chosen, play, seeds};
 use crate::Protection;
 
-/// Replica 1 has answered a write that only its log and the leader have.
+/// Sets up a write that replica 1 has acknowledged to the client although its store has not
+/// executed it. Only the leader and the log of replica 1 have the write.
 fn ahead_of_store(calm: World) -> World {
     let mut world = calm.with_receipts();
     assert!(world.is_leader(0));
@@ -128,12 +130,13 @@ fn receipts_among_seeded_faults_lose_no_write() {
             let world = world.with_receipts();
             let mut faults = world.faults_with_stops();
             faults.extend((0..size).flat_map(|it| [Fault::FreezeStore(it), Fault::LoseKey]));
-            // Heal often, because followers confirm on receipt only while all replicas are healthy.
+            // Heal often, because followers acknowledge entries ahead of their stores only while
+            // all replicas are healthy.
             faults.extend(vec![Fault::MendAll; faults.len() / 3]);
             for seed in seeds(0..count) {
                 let mut world = world.clone();
-                // The first fault strikes while there are entries that no follower's store has
-                // executed.
+                // Load the replicas first, so that the first fault strikes while there are entries
+                // that no follower's store has executed.
                 world.load();
                 world.run(4).unwrap();
                 assert!((0..size).any(|it| world.replica(it).is_ahead_of_store()));
@@ -148,9 +151,10 @@ fn receipts_among_seeded_faults_lose_no_write() {
     }
 }
 
-/// Replica 2 resumes, leads without the request ids, and merges a write of replica 1. That write's
-/// id is the only id that the leaders know when replica 1 joins after a full copy. Replica 1 then
-/// leads, and gets the retries of replica 0.
+/// Replica 2 restarts from its files, and so leads without knowing the ids of executed requests. It
+/// replays an unreplicated write of replica 1, and knows only that write's id. Replica 1 then makes
+/// a full copy, joins, and later leads. It must not assume that it knows all ids when replica 0
+/// retries its requests.
 #[test]
 fn the_id_of_a_merged_write_does_not_pass_for_all_ids_of_a_copy() {
     let mut world = World::lasting(3, None).with_receipts();
@@ -173,9 +177,9 @@ fn the_id_of_a_merged_write_does_not_pass_for_all_ids_of_a_copy() {
     assert_eq!(play(world, &schedule), Ok(()));
 }
 
-/// Replica 2 is elected right after a full copy, so its log is too short for any other replica to
-/// join. Each of them needs a full copy, and reports that only when it has fetched all that the
-/// backlogs have.
+/// Replica 2 is elected right after a full copy, so its log is too short for the other two replicas
+/// to catch up from. Both need a full copy. Each reports that only after it has fetched all entries
+/// from the replication backlogs.
 #[test]
 fn two_replicas_that_fetch_from_backlogs_do_not_copy_each_other_for_ever() {
     let mut world = World::lasting(3, None).with_receipts();

@@ -1,4 +1,5 @@
-//! Stores that reject effects, combined with the other faults.
+//! Tests how replicas recover when a store rejects a replicated command (an *effect*), also while
+//! other faults occur.
 
 use dynomite_protocol::order::LossCause;
 
@@ -28,7 +29,8 @@ fn an_effect_that_all_followers_reject_fails_no_request() -> Result<(), Violatio
     Ok(())
 }
 
-/// The leader is lost in each round of a repair, and one follower has fewer entries than the other.
+/// Takes the leader away at every possible step while it repairs a follower's keys, one step per
+/// run. One follower has fewer entries than the other.
 fn lose_leader_during_repair(calm: &World) -> Result<(), Violation> {
     let leader = leader(calm);
     for follower in calm.others(leader) {
@@ -40,7 +42,8 @@ fn lose_leader_during_repair(calm: &World) -> Result<(), Violation> {
             for (behind, lag) in calm.others(leader).flat_map(|it| [(it, 0), (it, 2)]) {
                 let mut world = calm.clone();
                 world.write(follower)?;
-                // The requests of the followers reach the leader together with the fault.
+                // Send load first, so that the followers' requests reach the leader at the same
+                // time as the fault.
                 world.load();
                 world.run(2)?;
                 world.inject(fault);
@@ -124,8 +127,9 @@ fn expect_to_survive_seeds(rejections: &[fn(usize) -> Fault]) {
     }
 }
 
-/// Replica 2 has salvaged its store, and is about to get its leader's repair of that suffix. That
-/// repair has an effect that no store accepts. Only these two replicas have the last commits.
+/// Sets up this state: after a rejected command, replica 2 has kept its store's own values in an
+/// uncommitted entry. Its leader is about to overwrite them, with a command that no store accepts.
+/// Only these two replicas have the last commits.
 fn before_repair_of_suffix() -> Result<World, Violation> {
     let schedule = [
         (Fault::MendAll, 3),
@@ -171,8 +175,9 @@ fn has_given_up_writes(world: &World) -> bool {
     losses.any(|it| it.cause == LossCause::GivenUp)
 }
 
-/// Replica 0 restarts with salvaged values, so it cannot join its leader, replica 2. That leader
-/// crashes just as replica 0 asks for a copy. Replica 1 leads alone, without the last commits.
+/// Replica 0 restarts with values that it kept after a rejected command. So it cannot follow its
+/// leader, replica 2, without a full copy. That leader crashes just as replica 0 asks for the copy.
+/// Replica 1 then leads alone, without the last commits.
 ///
 /// "A node that must copy counts as restarted: if its leader crashes too, writes that only these two had can be lost"
 /// (`docs/reference/recovery.md`).
@@ -200,7 +205,8 @@ fn a_copy_during_the_crash_of_its_leader_costs_commits_only_with_a_record() -> R
     Ok(())
 }
 
-/// The leader's store crashes in each round of a repair that its only follower abandons.
+/// The only follower abandons the repair of its damaged keys. The leader's store crashes at every
+/// possible step of that repair, one step per run.
 #[test]
 fn a_new_history_after_a_failed_repair_leaves_a_record() -> Result<(), Violation> {
     let mut calm = World::new(2, None);
@@ -228,7 +234,8 @@ fn a_new_history_after_a_failed_repair_leaves_a_record() -> Result<(), Violation
     Ok(())
 }
 
-/// The leader and the follower that has its commits both lose their stores, and copy the third replica.
+/// Only the leader and one follower have the last commits. Both lose their stores, and copy the
+/// third replica.
 #[test]
 fn a_new_copy_that_is_elected_without_the_last_commits_records_that() -> Result<(), Violation> {
     let schedule = [

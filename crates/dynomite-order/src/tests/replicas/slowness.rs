@@ -1,10 +1,11 @@
-//! Which follower takes over from a slow leader. The simulation tests the different kinds of
-//! slowness.
+//! Tests which follower takes over from a slow leader. The different kinds of slowness are tested
+//! in the simulation.
 
 use super::judge::Violation;
 use super::world::{Fault, World};
 
-/// The leader after replica 0 has been slow for this many seconds.
+/// Slows down the leader, replica 0, for this many seconds. Returns the replica that leads
+/// afterwards.
 fn leader_after(
     seconds: u32,
     prepare: impl FnOnce(&mut World),

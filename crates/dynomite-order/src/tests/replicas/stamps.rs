@@ -1,4 +1,5 @@
-//! Groups whose log is archived.
+//! Tests that leaders put a timestamp on every write if the log is archived for point-in-time
+//! recovery.
 
 use super::world::{Fault, World};
 use super::{chosen, seeds};

@@ -1,7 +1,8 @@
-//! A store of lists, which makes progress only when the test lets it.
+//! A fake store that holds lists, and makes progress only when the test lets it.
 //!
-//! A request is a key, and for a write the byte to append. An effect is a key and that byte, where 0
-//! empties the list. A faulty leader adds [`LOST`] to the key of an effect, which each store then rejects.
+//! A request consists of a key and, for a write, the byte to append. An *effect* (a replicated
+//! command) consists of a key and that byte, and the byte 0 empties the list. A faulty leader adds
+//! [`LOST`] to the key of an effect, and every store rejects such an effect.
 
 use std::collections::VecDeque;
 
@@ -91,13 +92,14 @@ pub(super) struct ListStore {
     applied: LogIndex,
     batch: Vec<(Bytes, Option<Requester>)>,
     batch_is_quorum: bool,
-    /// The store's next effect omits its key.
+    /// Makes the store corrupt the key of the next command that it replicates, so that the
+    /// followers' stores reject the command.
     pub(super) loses_key: bool,
-    /// The store rejects all appends in the next batch that it is fed, as a real store aborts a
-    /// transaction.
+    /// Makes the store reject all appends in the next batch of replicated commands, like a real
+    /// store that aborts a transaction.
     pub(super) aborts: bool,
-    /// How many more times the store rejects a batch that sets the complete value of a key, as a
-    /// repair does.
+    /// How many more times the store rejects a batch that overwrites a whole key. Replicas send
+    /// such batches to repair damaged keys.
     pub(super) rejects_values: u32,
     pub rank: u64,
     jobs: Vec<Job>,
@@ -105,7 +107,7 @@ pub(super) struct ListStore {
 }
 
 impl ListStore {
-    /// Whether the lists are what the replica's position says.
+    /// Whether the store has no pending work, so that its lists match the replica's log position.
     pub(super) fn is_settled(&self) -> bool {
         self.is_idle()
             && !self.has_events()
@@ -121,7 +123,8 @@ impl ListStore {
         }
     }
 
-    /// A copy replaces all data, and the applied position is a part of that.
+    /// Loads a full copy. The copy replaces all data, including the log position that is stored
+    /// with the data.
     pub(super) fn load(&mut self, copy: Self) {
         (self.lists, self.applied_position) = (copy.lists, copy.applied_position);
     }
@@ -345,7 +348,8 @@ impl Store for ListStore {
 
     fn refuse_growth(&mut self, _: bool) {}
 
-    /// The test copies the lists of an idle store directly, so it needs no cut.
+    /// Reports that no cutover point for a full copy is available. The tests need none, because
+    /// they clone the lists of an idle store directly.
     fn cut(&mut self, id: CutId, _: OrderPosition) {
         self.events.push_back(StoreEvent::Cut(id, None));
     }

@@ -1,4 +1,5 @@
-//! Replicas, the connections between them, and their faults.
+//! Simulates the replicas of one token and the connections between them, and injects faults into
+//! both.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -19,9 +20,11 @@ use crate::{
     Replica, Reply, Store as _, Waiter,
 };
 
-/// In a round, each message travels one hop, and each store finishes its pending work.
+/// Simulation rounds per timer tick. In one round, each message travels one hop, and each store
+/// finishes its pending work.
 const ROUNDS_PER_TICK: u32 = 2;
-/// The rounds within which an unresponsive leader is replaced, or an unelected leader takes over.
+/// The number of rounds within which an unresponsive leader is replaced, by an election or by a
+/// replica that leads without a majority.
 pub(super) const FAILOVER_DURATION_ROUNDS: u32 = 40 * ROUNDS_PER_TICK;
 
 const CONFIG: Config = Config {
@@ -60,17 +63,18 @@ pub(super) enum Fault {
     Standby(usize),
     /// The replica restarts at once. With a volume, this is a power cut.
     Restart(usize),
-    /// The replica shuts down gracefully as soon as it is at rest, and restarts.
+    /// The replica shuts down gracefully as soon as it has finished its pending work, and restarts.
     Stop(usize),
     /// The replica restarts with a stale volume from an earlier start.
     OldVolume(usize),
     CrashStore(usize),
-    /// The next effect of each leader omits its key.
+    /// Each leader corrupts the key of the next command that it replicates, so that the followers'
+    /// stores reject the command.
     LoseKey,
     /// The replica's store rejects the next entries.
     Abort(usize),
-    /// The replica's store rejects the values of its next repair, so the replica abandons that
-    /// repair.
+    /// The replica's store rejects the values that are next sent to repair its damaged keys, so the
+    /// replica abandons that repair.
     RejectValues(usize),
     /// Heals two replicas: both run, and can reach each other.
     Mend(usize, usize),
@@ -82,7 +86,8 @@ struct Connection {
     is_up: bool,
     is_delayed: bool,
     messages: VecDeque<Message>,
-    /// How many of the last messages are deferred until another message is sent.
+    /// How many messages at the end of the queue are not urgent. They are delivered only once
+    /// another message is sent.
     deferred: usize,
 }
 
@@ -106,12 +111,14 @@ pub(super) struct World {
     round: u32,
     starts: u64,
     datacenter: DatacenterId,
-    /// The first id for this group's incarnations and coordinators.
+    /// The first number from which the ids of this world's processes and clients are counted.
     first_id: u64,
     remote_outputs: Vec<Output>,
-    /// When the clock was stopped. After that, no heartbeat or timer flushes deferred messages.
+    /// The round in which the clock was stopped. After that, no heartbeat or timer flushes deferred
+    /// messages.
     stopped_at: Option<u32>,
-    /// The stores report their version, so followers confirm on receipt.
+    /// Whether the stores report their version, which lets followers acknowledge entries before
+    /// their stores have executed them.
     has_receipts: bool,
     without: Option<Protection>,
 }
@@ -135,7 +142,7 @@ fn peer(index: usize) -> PeerId {
 }
 
 impl World {
-    /// A group in which all replicas follow one leader.
+    /// Creates replicas without volumes, which all follow one leader.
     pub(super) fn new(size: usize, without: Option<Protection>) -> Self {
         Self::of_datacenter("dc", 0, size, false, without)
     }
@@ -154,7 +161,8 @@ impl World {
     }
 
     pub(super) fn with_receipts(mut self) -> Self {
-        // Upgrade the leader last, or it would hand over to a follower with an older store.
+        // Raise the followers' store version first. A leader with a newer store would hand over to
+        // a follower with an older store.
         for index in 1..self.size {
             self.replica(index).store_mut().rank = 1;
         }
@@ -176,7 +184,7 @@ impl World {
         world
     }
 
-    /// A new group whose replicas are not connected yet.
+    /// Creates new replicas that are not connected to each other yet.
     pub(super) fn unconnected(
         name: &str,
         first_id: u64,
@@ -261,7 +269,7 @@ impl World {
         self.nodes[index].is_frozen
     }
 
-    /// For this many seconds, a replica runs only in one tick of nine.
+    /// Slows a replica down for this many seconds, by letting it run in only one tick of nine.
     pub(super) fn throttle(&mut self, index: usize, seconds: u32) -> Result<(), Violation> {
         for tick in 0..seconds * SECOND {
             self.nodes[index].is_frozen = !tick.is_multiple_of(9);
@@ -295,7 +303,8 @@ impl World {
         std::mem::take(&mut self.remote_outputs)
     }
 
-    /// Lets several groups share one judge.
+    /// Runs `act` with the given test oracle, so that the replicas of several datacenters can share
+    /// one oracle.
     pub(super) fn judged_by<T>(
         &mut self,
         judge: &mut Judge,
@@ -341,7 +350,9 @@ impl World {
         self.faults().into_iter().chain(restarts).collect()
     }
 
-    /// The guarantee ends when "too few replicas are admitted" (`docs/internals/consensus.md`).
+    /// Whether replica `a` may lose its state without risk to committed writes. That guarantee ends
+    /// when "too few replicas are admitted" (`docs/internals/consensus.md`), which means that too
+    /// many have restarted.
     fn may_forget(&self, a: usize) -> bool {
         let forgets =
             |b: &usize| !self.facts(*b).admitted || self.nodes[*b].replica.config().leaves;
@@ -365,8 +376,8 @@ impl World {
         {
             old_disk.get_or_insert_with(|| disk.clone());
             disk.mount(replica);
-            // The sidecar would keep the replica on standby until it has caught up. The order must
-            // not rely on that.
+            // Let the replica run at once. A real sidecar would keep it on standby until it has
+            // caught up, but the consensus must not rely on that.
             replica.resume();
             replica.advance();
             replica.configure(replica.config());
@@ -442,7 +453,8 @@ impl World {
     }
 
     pub(super) fn submit(&mut self, index: usize, write: bool, quorum: bool) -> u64 {
-        // Each consistency level has its own coordinator, so that neither waits behind the other.
+        // Use a separate sender id for each consistency level, so that requests at one level never
+        // wait behind those at the other.
         let operation = self.judge.operation(
             self.first_id + 1 + 2 * index as u64 + u64::from(quorum),
             write,
@@ -482,8 +494,9 @@ impl World {
     pub(super) fn run(&mut self, rounds: u32) -> Result<(), Violation> {
         for _ in 0..rounds {
             self.round += 1;
-            // Count the admitted replicas, because `may_forget` cannot foresee that a replica
-            // abandons a repair or needs a copy.
+            // Tell the oracle how many replicas count towards a majority. `may_forget` is not
+            // enough, because it cannot foresee that a replica abandons a repair of its keys or
+            // needs a full copy.
             let admissions = self.nodes.iter().map(|it| it.replica.view().admission);
             let admitted = admissions.filter(|it| it.is_granted()).count();
             self.judge.note_admitted(admitted, self.size);
@@ -530,7 +543,8 @@ impl World {
         Ok(())
     }
 
-    /// Runs a volume's jobs, and ends the process of a replica that has finished its shutdown.
+    /// Performs the pending disk IO of a replica, and ends its process if it has finished its
+    /// shutdown.
     fn use_disk(&mut self, index: usize) {
         let Node { replica, disk, .. } = &mut self.nodes[index];
         let has_stopped =
@@ -587,9 +601,10 @@ impl World {
         assert_eq!(replica.check_invariants(), Ok(()));
     }
 
-    /// Plays the role of the sidecar and the operator. A replica without usable data copies any
-    /// replica that it reaches, however stale. Of two diverged sides, the side that is behind
-    /// copies the other. A follower that has begun with different data copies its leader.
+    /// Simulates the full copies that the sidecar and the operator start. A replica without usable
+    /// data copies any replica that it reaches, however stale. If two logs have diverged, the
+    /// replica that is behind copies the other. A follower that began with different data copies
+    /// its leader.
     fn copy_if_needed(&mut self, index: usize) {
         let own = self.facts(index);
         let rank = |facts: &OrderFacts| facts.position.map(|at| (at.elected, at.entry()));
@@ -615,8 +630,9 @@ impl World {
         }
     }
 
-    /// Plays the role of the operator "after all replicas were down"
-    /// (`docs/reference/recovery.md`). The operator records that loss itself.
+    /// Simulates the operator's recovery "after all replicas were down"
+    /// (`docs/reference/recovery.md`): the replica with the most data continues. The operator
+    /// records the possible loss itself.
     fn recover_if_all_are_down(&mut self) {
         let is_down = |it: &Node| matches!(it.replica.view().life, Life::Off) && it.home.is_none();
         if self.nodes.iter().all(is_down) {
@@ -637,7 +653,8 @@ impl World {
 
     pub(super) fn copy_of(&self, donor: usize) -> Option<(OrderPosition, ListStore)> {
         let replica = &self.nodes[donor].replica;
-        // Readers that are all too far behind would copy each other for ever.
+        // Outside the home, reject a donor that cannot replicate from the home. Otherwise replicas
+        // that are all too far behind would copy each other for ever.
         let facts = self.facts(donor);
         let is_behind = facts.home.is_some_and(|it| it.follows()) && !facts.majority;
         let can_give = !is_behind && is_settled(replica) && !self.needs_copy(donor);
@@ -647,22 +664,22 @@ impl World {
         ))
     }
 
-    /// Loads a copy into a replica. Its unanswered operations stay, as if their coordinators had
-    /// sent them again after the copy.
+    /// Loads a full copy into a replica. The replica keeps its unanswered requests, as if their
+    /// senders had retried them after the copy.
     pub(super) fn load_copy(&mut self, index: usize, (position, copy): (OrderPosition, ListStore)) {
         let replica = self.replica(index);
         replica.store_mut().load(copy);
         replica.adopt(&position);
     }
 
-    /// How many rejected effects the running replicas have repaired, and how often they have made a
-    /// full copy instead.
+    /// How often the running replicas have recovered from a rejected command by repairing its keys,
+    /// and how often by a full copy.
     pub(super) fn repairs_and_copies(&self) -> (u64, u64) {
         let all = (0..self.size).filter_map(|it| self.facts(it).rejections);
         all.fold((0, 0), |sum, it| (sum.0 + it.repaired, sum.1 + it.copied))
     }
 
-    /// Completes a quorum write at this replica, while the faults last.
+    /// Completes a quorum write at this replica, without ending the current faults.
     pub(super) fn write(&mut self, index: usize) -> Result<(), Violation> {
         let id = self.submit(index, true, true);
         self.run_until(|world| world.judge.has_succeeded(id))
@@ -681,8 +698,8 @@ impl World {
         Ok(())
     }
 
-    /// Ends all faults. All replicas must then be admitted again, reach the same entry, and serve a
-    /// quorum read.
+    /// Ends all faults. Then checks that all replicas count towards a majority again, reach the
+    /// same entry, and serve a quorum read.
     pub(super) fn recover(&mut self) -> Result<(), Violation> {
         self.inject(Fault::MendAll);
         self.run(8)?;
@@ -697,7 +714,8 @@ impl World {
                     && world.nodes[index].replica.store().is_idle()
             })
         })?;
-        // A new copy that leads "executes nothing for one request timeout" (`docs/internals/consensus.md`).
+        // Allow one retry, because a leader that has just made a full copy "executes nothing for
+        // one request timeout" (`docs/internals/consensus.md`).
         let mut read = || {
             let id = self.submit(0, false, true);
             self.run_until(|world| world.judge.has_succeeded(id))

@@ -1,7 +1,7 @@
 //! Tests which writes at `DC_ONE` survive when a network partition (a *split*) heals.
 //!
-//! The clients' choice of keys determines which keys can conflict, so the check needs no knowledge
-//! of the logs:
+//! The clients choose their keys so that it is known which keys can conflict. So the check needs no
+//! knowledge of the logs:
 //!
 //! | keys | written by | after the heal |
 //! |---|---|---|
@@ -30,9 +30,9 @@ fn keys_of_side(side: usize) -> [u8; 2] {
     [30, 40].map(|it| it + u8::try_from(side).unwrap())
 }
 
-/// Heals the ring, and compares its stores and its records of losses with the answers that the
-/// clients got. A merge that a further split interrupts is done again, so each of the `heals` may
-/// count a lost write.
+/// Heals the network, and compares the stores and the recorded losses with the answers that the
+/// clients got. If a further split interrupts the merging of the sides' writes, the merging is
+/// repeated. So a lost write may be counted up to `heals` times.
 fn judge(mut ring: Ring, heals: usize) -> Result<(), String> {
     ring.heal();
     if (1..ring.size()).any(|it| ring.streams(it) != ring.streams(0)) {
@@ -54,9 +54,9 @@ fn judge(mut ring: Ring, heals: usize) -> Result<(), String> {
     }
     let (told, found) = (&told - &removed, elements(ring.streams(0)));
     let recorded = ring.recorded_writes();
-    // A write that is in flight both at a split and at the heal may get further writes on top of
-    // both its results. One result is then discarded: see "With a leader" in
-    // `docs/reference/recovery.md`.
+    // Exempt the keys of a write that was in flight both at a split and at the heal. Both sides may
+    // have executed it and written on top of it, and one result is then discarded. See "With a
+    // leader" in `docs/reference/recovery.md`.
     let forked = ring
         .writes()
         .iter()
@@ -95,12 +95,13 @@ fn elements(streams: &Streams) -> BTreeSet<(u8, u32, u32)> {
         .collect()
 }
 
-/// A seeded scenario: a split, and the return of its replicas.
+/// A random scenario in which the network splits and the replicas later reconnect.
 struct Scene {
     ring: Ring,
     seed: u64,
     draws: u64,
-    /// The side that each replica is on, and the side whose keys it writes.
+    /// For each replica, the side of the split that it is on. The next field gives the side whose
+    /// keys its client writes.
     sides: Vec<usize>,
     homes: Vec<Option<usize>>,
     has_contest: bool,
@@ -116,7 +117,8 @@ impl Scene {
         among[self.draw(among.len())]
     }
 
-    /// Runs the ring under load, which may include the keys of the sides.
+    /// Runs the ring under random writes. With `writes_sides`, clients also write the keys that
+    /// belong to their side of the split.
     fn load(&mut self, rounds: u32, writes_sides: bool) {
         for _ in 0..rounds {
             for _ in 0..self.choose(&[0, 0, 0, 1, 1, 2, 6]) {
@@ -148,8 +150,8 @@ impl Scene {
         self.ring.split(&self.sides, across);
     }
 
-    /// Waits for all answers. While a replica changes its side, a write in flight would turn a
-    /// side's key into a real conflict.
+    /// Waits for all answers before a replica changes sides. Otherwise a write in flight could
+    /// reach both sides, and cause a conflict on a key that only one side should write.
     fn finish_writes_of_sides(&mut self) {
         let writes = |ring: &Ring| ring.writes().iter().all(|it| it.answer.is_some());
         self.ring.run_until(writes);
@@ -179,13 +181,14 @@ impl Scene {
         }
         scene.finish_writes_of_sides();
         if scene.draw(2) == 0 {
-            // The leaders execute requests from before the split.
+            // Open the links slowly first, so that the leaders execute requests that were sent
+            // before the split.
             scene.ring.split(&scene.sides, Link::Slow);
             scene.load(4, false);
         }
         scene.ring.split(&vec![0; size], Link::Open);
         if scene.draw(2) == 0 {
-            // The network splits again in the middle of the merges.
+            // Split the network again while the sides are still merging their writes.
             heals += 1;
             let rounds = scene.choose(&[2, 3, 4, 5, 6, 7, 8, 9, 10, 12]);
             scene.load(rounds, false);
@@ -199,8 +202,8 @@ impl Scene {
         judge(scene.ring, heals)
     }
 
-    /// One replica moves to another side. The last replica of a side takes that side's keys with
-    /// it.
+    /// Moves one replica to another side of the split. If it was the last replica of its side, its
+    /// new side takes over the old side's keys.
     fn move_replica(&mut self) {
         let size = self.ring.size();
         let (index, other) = (self.draw(size), self.draw(size));
@@ -233,8 +236,8 @@ fn a_healed_split_loses_only_true_conflicts() {
     }
 }
 
-/// The follower is cut off, and executes its request and 20 more on its own. Only then does the
-/// first request reach the leader.
+/// Cuts off a follower while its request is in flight to the leader. The follower executes that
+/// request and 20 more on its own. Only then does the first request reach the leader.
 fn request_in_flight(verb: Verb, without: Option<Protection>) -> Ring {
     let mut ring = Ring::new(3, without);
     for _ in 0..7 {
@@ -278,7 +281,8 @@ fn the_writes_of_a_leader_and_its_follower_stay_in_order_whichever_returns_first
         ring.run(FAILOVER_DURATION_ROUNDS);
         ring.split(&returned, Link::Broken);
         ring.run(FAILOVER_DURATION_ROUNDS);
-        // Each of the two replicas passes on all writes, so the other replica may stop.
+        // Either of the two replicas must be able to pass on all writes, because the other may
+        // stop.
         assert!(ring.streams(2)[&1].values().copied().eq(0..20));
         assert_eq!(judge(ring, 1), Ok(()));
     }
@@ -300,7 +304,8 @@ fn the_writes_in_a_deposed_leaders_elected_entries_are_awaited() {
     assert!((0..3).all(|it| !ring.facts(it).awaits_writes));
 }
 
-/// The operator lets a node stop as soon as the node reports that it is in sync.
+/// A replica must not report that it is in sync before its own writes are merged, because the
+/// operator may then stop its node.
 #[test]
 fn a_replica_that_has_led_alone_is_in_step_only_after_its_merge() {
     for alone in 0..3 {

@@ -1,4 +1,5 @@
-//! Replicas with one client each, on a network that splits. No replica restarts or copies.
+//! Simulates replicas with one client each, on a network that can be partitioned. No replica
+//! restarts or makes a full copy.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -17,9 +18,10 @@ use crate::{
     Protection, Replica, Reply, Store as _, Waiter,
 };
 
-/// In a round, each message travels one hop, and each store finishes its pending work.
+/// Simulation rounds per timer tick. In one round, each message travels one hop, and each store
+/// finishes its pending work.
 const ROUNDS_PER_TICK: u32 = 2;
-/// Rounds after which each side of a split has a leader.
+/// The number of rounds after which each side of a network partition has a leader.
 pub(super) const FAILOVER_DURATION_ROUNDS: u32 = 45 * ROUNDS_PER_TICK;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -44,7 +46,8 @@ pub(super) struct Write {
 }
 
 impl Write {
-    /// The changes that the client saw in its answer; `None` without an answer, and after an error.
+    /// The changes that the answer reported to the client. `None` if there is no answer yet, or if
+    /// the answer was an error.
     pub(super) fn told(&self) -> Option<Vec<Change>> {
         decode(&mut &self.answer.as_ref()?[..])
     }
@@ -64,7 +67,7 @@ fn peer(index: usize) -> PeerId {
 }
 
 impl Ring {
-    /// Replica 0 leads.
+    /// Creates a ring in which replica 0 leads.
     pub(super) fn new(size: usize, without: Option<Protection>) -> Self {
         let start = |index: usize| {
             let config = Config {
@@ -121,7 +124,7 @@ impl Ring {
         &self.writes
     }
 
-    /// The lost writes in the records of all replicas.
+    /// The number of writes that the replicas have recorded as lost.
     pub(super) fn recorded_writes(&self) -> usize {
         let mut by_id = BTreeMap::new();
         for loss in self.replicas.iter().flat_map(Replica::losses) {
@@ -233,7 +236,8 @@ impl Ring {
         }
     }
 
-    /// Runs one turn of a replica. Returns its messages, with their receivers.
+    /// Lets a replica process its pending work once. Returns the messages that it sends, each with
+    /// its receiver.
     fn take_turn(&mut self, index: usize) -> Vec<(usize, Message)> {
         let since_start = TICK * self.round / ROUNDS_PER_TICK;
         let now = Now {

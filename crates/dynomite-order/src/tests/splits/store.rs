@@ -1,4 +1,5 @@
-//! A store of streams. Its effects depend on its clock, and it rejects an element whose id is not the highest.
+//! A fake store whose keys are like Redis streams. The result of a write depends on the store's
+//! clock, and the store rejects a new element unless its id is the highest.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,19 +16,19 @@ pub(super) type Streams = BTreeMap<u8, BTreeMap<u32, u32>>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verb {
-    /// Like `RPUSH`: the next id.
+    /// Like `RPUSH`: appends an element with the next id.
     Push,
-    /// Like `XADD *`: the time is the id.
+    /// Like `XADD *`: appends an element whose id is the current time.
     Add,
     /// Like a script with `TIME`: whether it adds an element depends on the time.
     Gamble,
-    /// Like `SPOP`: the time chooses the element.
+    /// Like `SPOP`: removes an element, which is chosen by the current time.
     Take,
 }
 
 pub(super) const VERBS: [Verb; 4] = [Verb::Push, Verb::Add, Verb::Gamble, Verb::Take];
 
-/// A request that does the same to each of its keys, atomically.
+/// Encodes a request that atomically applies `verb` to each of its keys.
 pub(super) fn request(verb: Verb, item: u32, keys: &[u8]) -> Bytes {
     [&[verb as u8][..], &item.to_be_bytes(), keys]
         .concat()
@@ -49,8 +50,8 @@ pub(super) struct Change {
     pub item: u32,
 }
 
-/// Encodes a unit as the number of its changes, followed by those changes. The answer to a request
-/// is its unit.
+/// Encodes the changes of one request (a *unit*): their number, followed by the changes. The same
+/// bytes serve as the answer to the request.
 fn encode(changes: &[Change]) -> Vec<u8> {
     let mut unit = vec![changes.len().try_into().unwrap()];
     for change in changes {
@@ -61,7 +62,7 @@ fn encode(changes: &[Change]) -> Vec<u8> {
     unit
 }
 
-/// Decodes the next unit.
+/// Decodes the changes of the next request in `effects`.
 pub(super) fn decode(effects: &mut &[u8]) -> Option<Vec<Change>> {
     let count = effects.try_get_u8().ok().filter(|it| *it != ERROR[0])?;
     let actions = [Action::Insert, Action::Remove, Action::Clear];
@@ -76,7 +77,7 @@ pub(super) fn decode(effects: &mut &[u8]) -> Option<Vec<Change>> {
 
 const ERROR: &[u8] = &[u8::MAX];
 
-/// Returns false if the store rejects a change.
+/// Applies the changes. Returns false if the store rejects one of them.
 pub(super) fn apply(streams: &mut Streams, changes: &[Change]) -> bool {
     let mut is_whole = true;
     for change in changes {

@@ -1,4 +1,5 @@
-//! The Secret for applications, in the form of the Service Binding specification.
+//! Writes the Secret from which applications read how to connect. Its keys follow the Service
+//! Binding specification.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -61,7 +62,8 @@ fn percent_encoded(text: &str) -> String {
     encoded
 }
 
-/// Writes the Secret for applications. Returns whether nothing is left to write.
+/// Plans a write of the Secret for applications, if it is outdated. Returns whether nothing is left
+/// to write.
 pub(super) fn publish(
     cluster: &Cluster,
     sources: &AccessSources,
@@ -69,8 +71,8 @@ pub(super) fn publish(
     step: &mut Step,
 ) -> bool {
     let name = SourceName::secret(cluster.app_secret());
-    // A ring without a password and TLS works without this Secret, and another Secret may have had
-    // the name for years. So a problem is only a notice there.
+    // If the ring has no password and no TLS, report a problem only as information. Such a ring
+    // works without this Secret, and an unrelated Secret may have had the name for years.
     let is_open = !cluster.has_access();
     let weight = |usual| if is_open { Weight::Informs } else { usual };
     let planned = step.actions.len();

@@ -1,4 +1,5 @@
-//! The certificate that clients see: its host names, and the request for it to cert-manager.
+//! Works out the host names of the server certificate that clients see, and builds the request for
+//! that certificate to cert-manager.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -19,7 +20,8 @@ pub(super) fn spec(cluster: &Cluster, tls: &TlsSpec, issuer: &IssuerRef) -> Valu
     let (addresses, names): (Vec<_>, Vec<_>) = host_names(cluster, tls)
         .into_iter()
         .partition(|name| name.parse::<IpAddr>().is_ok());
-    // Vault and Venafi demand a subject, and Java refuses a self-signed certificate without a subject.
+    // Set a common name, because Vault and Venafi demand a subject, and Java refuses a self-signed
+    // certificate without one.
     let host = cluster.client_host();
     let common_name = names
         .iter()
@@ -55,7 +57,8 @@ pub(super) fn host_names(cluster: &Cluster, tls: &TlsSpec) -> BTreeSet<String> {
         names.insert(format!("{name}.{namespace}.svc.{domain}"));
         names.insert(format!("{name}.{namespace}.svc"));
         names.insert(format!("{name}.{namespace}"));
-        // Clients reject a wildcard that is followed by only one DNS label, such as `*.ring-nodes`.
+        // Leave out the bare wildcard name, such as `*.ring-nodes`, because clients reject a
+        // wildcard that is followed by only one DNS label.
         names.extend(Some(name).filter(|name| !name.starts_with('*')));
     }
     let canonical = |name: &String| match name.parse::<IpAddr>() {
@@ -66,7 +69,8 @@ pub(super) fn host_names(cluster: &Cluster, tls: &TlsSpec) -> BTreeSet<String> {
     names
 }
 
-/// Warns if clients that use the Secret for applications would refuse the certificate.
+/// Warns if the server certificate does not cover the host name that applications read from their
+/// Secret.
 pub(super) fn check_host_name(cluster: &Cluster, sources: &AccessSources, step: &mut Step) {
     let host = cluster.client_host();
     let wildcard = host

@@ -1,5 +1,5 @@
-//! The condition `Closed`, and the status fields that show whether a ring requires a password and
-//! TLS.
+//! Computes the status fields that show whether a ring requires a password and TLS, including the
+//! condition `Closed`.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use crate::ring::Ring;
 use crate::ring::access::{self, AccessProgress, AccessRecord, RingAccess};
 use crate::spec::{Cluster, SourceName};
 
-/// `status.binding`: the Secret for applications, once it exists.
+/// Computes `status.binding`, which names the Secret for applications once that Secret exists.
 pub(crate) fn binding(cluster: &Cluster, observed: &Observed) -> Option<BindingStatus> {
     let name = SourceName::secret(cluster.app_secret());
     let secret = observed.access.as_ref()?.get(&name).ok()??;
@@ -24,7 +24,8 @@ pub(crate) fn binding(cluster: &Cluster, observed: &Observed) -> Option<BindingS
     secret.is_ours(cluster).then_some(binding)
 }
 
-/// `status.access`. Its absence marks a ring that is open to all, see [`was_open`](crate::ring::access::was_open).
+/// Computes `status.access`. The field is absent for a ring that requires neither a password nor
+/// TLS, and [`was_open`](crate::ring::access::was_open) relies on that.
 pub(crate) fn access(
     cluster: &Cluster,
     observed: &Observed,
@@ -59,7 +60,8 @@ pub(crate) fn access(
     })
 }
 
-/// The condition `Closed`: its status, reason and message.
+/// The status, reason and message of the condition `Closed`, which is true if the ring requires
+/// credentials and TLS everywhere.
 pub(crate) fn condition(
     cluster: &Cluster,
     observed: &Observed,
@@ -125,8 +127,8 @@ pub(crate) fn condition(
     if open.is_empty() {
         reason = reason::RIGHTS_OUTDATED;
     }
-    // A hibernated ring is exempt: its access record is brought up to date with the spec before its
-    // pods start again.
+    // Skip this check for a hibernated ring without pods. Its stored access settings are brought up
+    // to date with the spec before its pods start again.
     let is_stopped = cluster.spec.hibernated && ring.all().all(|node| node.pod.is_none());
     if !is_stopped && let Some((record, sources)) = record.zip(observed.access.as_ref()) {
         let (causes, users) = unapplied(cluster, ring, sources, record, now);
@@ -143,9 +145,11 @@ pub(crate) fn condition(
     (Some(false), reason, open.join("; "))
 }
 
-/// Returns why changes to the spec or its Secrets have not reached the access record, and which
-/// users therefore keep their old permissions. This does not rely on the step `access`, which does
-/// not run while the ring is paused or blocked.
+/// Returns why changes to the spec or its Secrets have not reached the access record (the stored
+/// settings that nodes get). Also returns the users that therefore keep their old permissions.
+///
+/// This works out the changes itself, because the planner's step `access` does not run while the
+/// ring is paused or blocked.
 fn unapplied(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -153,7 +157,7 @@ fn unapplied(
     record: &AccessRecord,
     now: Timestamp,
 ) -> (Vec<String>, BTreeSet<String>) {
-    // The server certificate grants no permissions, so a change to it is ignored here.
+    // Ignore changes to the server certificate here, because it grants no permissions.
     let unread = cluster.certificate_source().into_iter().collect();
     let read = goal::read(cluster, ring, sources, &unread, &record.goal, now);
     let (mut causes, mut users) = (Vec::new(), read.kept_users);

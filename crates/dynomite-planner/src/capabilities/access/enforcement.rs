@@ -1,5 +1,5 @@
-//! Reports the nodes and peer connections that do not enforce the recorded passwords and TLS
-//! settings yet.
+//! Reports the nodes and peer connections that do not yet enforce the current passwords and TLS
+//! settings.
 
 use crate::plan::{Pass, Step};
 use crate::reason;
@@ -18,8 +18,8 @@ pub(super) fn some_of(names: &[String]) -> String {
     }
 }
 
-/// Whether every node that may serve has applied the access record. Reports the nodes that have
-/// not.
+/// Whether every node that may serve has applied the passwords and TLS settings in `record`.
+/// Reports the nodes that have not.
 pub(super) fn nodes_follow(pass: &Pass<'_>, record: &AccessRecord, step: &mut Step) -> bool {
     let (mut late, mut all_can) = (Vec::new(), true);
     for node in pass.ring.all() {

@@ -86,7 +86,7 @@ fn issue(
         return Some(name);
     };
     let mut names = host_names(cluster, tls);
-    // For `kubectl port-forward`.
+    // Add these names so that the certificate also works through `kubectl port-forward`.
     names.extend(["localhost", "127.0.0.1"].map(str::to_owned));
     let facts = seen.and_then(SourceObject::facts);
     let facts = facts.filter(|facts| !is_ahead(facts.not_before, pass.now));
@@ -106,8 +106,8 @@ fn issue(
     Some(name)
 }
 
-/// Reconciles cert-manager's Certificate with the spec. Returns the name of its Secret until
-/// cert-manager has written it.
+/// Reconciles cert-manager's Certificate with the spec. Returns the name of the certificate's
+/// Secret while cert-manager has not written that Secret yet.
 fn ask_cert_manager(
     cluster: &Cluster,
     sources: &AccessSources,
@@ -145,7 +145,8 @@ fn ask_cert_manager(
     })
 }
 
-/// A password of 160 bits: 32 lower-case letters and digits, which need no quoting anywhere.
+/// Turns random bytes into a password of 160 bits. It has 32 lower-case letters and digits, which
+/// need no quoting anywhere.
 pub fn password_of(random: &[u8; 32]) -> Hidden {
     const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
     let letter = |byte: &u8| char::from(ALPHABET[usize::from(byte % 32)]);

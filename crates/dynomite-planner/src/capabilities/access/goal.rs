@@ -1,5 +1,5 @@
-//! Reads the goal: the passwords, users and certificates that the spec asks for, loaded from its
-//! Secrets. A field whose Secret is unusable keeps its previous value.
+//! Loads the passwords, users and certificates that the spec asks for from their Secrets. The
+//! result is called the *goal*. A field whose Secret is unusable keeps its previous value.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +25,8 @@ const MAX_PASSWORD: usize = 512;
 #[derive(Default)]
 pub(super) struct Reading {
     pub(crate) goal: Goal,
-    /// Each message names the field and how to fix it, and never quotes the Secret's content.
+    /// A message for each problem. It names the field and how to fix it, and never quotes the
+    /// Secret's content.
     problems: Vec<String>,
     /// The fields that keep their earlier values because of a problem.
     pub(super) kept_fields: Vec<String>,
@@ -34,14 +35,14 @@ pub(super) struct Reading {
 }
 
 /// How many seconds old credentials stay valid after a change. If `spec.access` was removed, the
-/// earlier value applies.
+/// value from before the removal (`earlier`) applies.
 pub(super) fn overlap_seconds(cluster: &Cluster, earlier: Option<u32>) -> u32 {
     let given = cluster.spec.access.as_ref().map(|it| it.overlap_seconds);
     given.or(earlier).unwrap_or(DEFAULT_OVERLAP_SECONDS)
 }
 
-/// Reads the goal. A field keeps its value from `earlier` if it has a problem, or if its Secret is
-/// among those that are still being generated (`coming`).
+/// Reads the access settings that the spec asks for. A field keeps its value from `earlier` if its
+/// Secret is unusable, or is still being generated (listed in `coming`).
 pub(super) fn read(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -157,10 +158,11 @@ impl Reader<'_> {
         outcome.map_err(note).ok()
     }
 
-    /// Returns the CAs of all peer Secrets together, and those of each Secret. An unusable Secret
-    /// keeps its `earlier` CAs. If it has no earlier CAs, the result is `None` and the caller keeps
-    /// the whole previous list, because the Secret may be meant to replace one that was just
-    /// removed from the spec.
+    /// Returns the CAs from all Secrets in `spec.tls.peerCaSecrets`, both concatenated and by
+    /// Secret. For an unusable Secret, its `earlier` CAs are used.
+    ///
+    /// Returns `None` if such a Secret has no earlier CAs. The caller then keeps the whole previous
+    /// list, because the Secret may be meant to replace one that was just removed from the spec.
     fn peer_authorities(
         &mut self,
         secrets: &[String],
@@ -183,7 +185,8 @@ impl Reader<'_> {
                 None => is_whole = false,
             }
         }
-        // Together with the CAs that were kept from before, the total may exceed the size limit.
+        // Check the size limit again, because the CAs that were kept from before were not checked
+        // above.
         (is_whole && fits(all.len(), "").is_ok()).then_some((all, by_secret))
     }
 }
@@ -210,7 +213,7 @@ fn certificate(secret: &SourceObject, now: Timestamp) -> Result<ServerCertificat
     if now < facts.not_before {
         return Err(format!("tls.crt is not valid before {}", facts.not_before));
     }
-    // cert-manager leaves the entry empty for a public CA.
+    // Accept an empty `ca.crt`, because cert-manager leaves it empty for a public CA.
     if entry(secret, "ca.crt").is_ok_and(|text| !text.trim().is_empty())
         || !secret.authorities.is_empty()
     {
@@ -240,7 +243,8 @@ fn netflix_key(secret: &SourceObject) -> Result<Hidden, String> {
     Ok(key.into())
 }
 
-/// Reads the goal and reports its problems. Also returns whether every field could be read.
+/// Reads the access settings that the spec asks for, and reports unusable Secrets. Also returns
+/// whether every field could be read.
 pub(super) fn read_goal(
     pass: &Pass<'_>,
     sources: &AccessSources,

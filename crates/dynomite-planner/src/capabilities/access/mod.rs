@@ -1,4 +1,5 @@
-//! Access to a ring: passwords, users, TLS, the Secret for applications, the network policy.
+//! Manages access to a ring: passwords, users, TLS, the Secret for applications, and the network
+//! policy.
 //!
 //! ```text
 //! `generated_secrets` ──▶ spec, observed sources ──▶ `goal`: the goal
@@ -7,9 +8,10 @@
 //!                                    └─▶ `condition`
 //! ```
 //!
-//! The goal is the access that the spec asks for. The access record is a Secret that holds the
-//! access in force. Nodes and applications get only the values in the record, and this step moves
-//! the record towards the goal.
+//! The *goal* is the access settings that the spec asks for. The *access record* is a Secret that
+//! holds the settings in force. Nodes get the record's values in their configuration (desired
+//! documents), and applications get them in their Secret. Each reconcile moves the record towards
+//! the goal.
 //!
 //! - `users` merges the ACL files into the goal.
 //! - `certificate` has the host names that clients check.
@@ -48,7 +50,7 @@ use writes::write;
 
 pub use generated_secrets::password_of;
 
-/// Takes the ring one step towards the access that its spec asks for.
+/// Plans the next change that brings the ring's passwords, users and TLS closer to its spec.
 pub(crate) fn access(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     let Some(sources) = &pass.observed.access else {
@@ -101,7 +103,8 @@ fn write_record(
     write(cluster, step, (&name, seen), content, why);
 }
 
-/// Writes the ring's first access record.
+/// Writes the ring's first access record, the Secret that holds the passwords and TLS settings in
+/// force.
 fn begin(pass: &Pass<'_>, sources: &AccessSources, coming: &BTreeSet<SourceName>, step: &mut Step) {
     let cluster = pass.cluster;
     let overlap = goal::overlap_seconds(cluster, None);

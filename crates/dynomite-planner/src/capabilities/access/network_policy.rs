@@ -1,4 +1,5 @@
-//! The `NetworkPolicy` of a ring's nodes, and that of its scratch pod, which works on backups.
+//! Reconciles two network policies: one for a ring's nodes, and one for the temporary pod that
+//! works on backups (the scratch pod).
 
 use std::collections::BTreeSet;
 
@@ -16,7 +17,8 @@ use crate::wait::{Notice, Weight};
 use crate::{objects, reason};
 
 const PORT_DNS: u16 = 53;
-/// A policy applies to the port of the pod behind a Service, and `OpenShift` maps 53 to this port.
+/// The port of the DNS pods on `OpenShift`. A policy must allow it instead of 53, because policies
+/// apply to the port of the pod behind a Service.
 const PORT_DNS_OPENSHIFT: u16 = 5353;
 
 /// Writes the policies, or deletes those that the spec no longer wants.
@@ -93,8 +95,8 @@ fn spec(pass: &Pass<'_>, settings: &NetworkPolicySettings, operator_namespace: &
     let ring = json!([{"podSelector": pods}]);
     let operator = namespace(operator_namespace);
     let mesh = cluster.spec.mesh.and_then(Mesh::of);
-    // The service mesh's tunnel port gives access to every port of the pod, so it stays closed to
-    // `peersFrom` and `monitoringFrom`.
+    // Open the service mesh's tunnel port only to the operator and to clients, because it gives
+    // access to every port of the pod. It is not opened to `peersFrom` or `monitoringFrom`.
     let with_tunnel = |ports: [u16; 2]| -> Vec<u16> {
         ports
             .into_iter()
@@ -105,8 +107,8 @@ fn spec(pass: &Pass<'_>, settings: &NetworkPolicySettings, operator_namespace: &
     let clients = clients.map_or_else(|| json!([{"podSelector": {}}]), |list| json!(list));
     let ingress = [
         rule("from", &ring, &[PORT_PEER, PORT_SECURE]),
-        // The operator also needs the plain port, which it reads on behalf of a datacenter that
-        // follows this one.
+        // Also let the operator reach the sidecar's port without TLS. It reads that port on behalf
+        // of a datacenter that follows this one.
         rule("from", &operator, &with_tunnel([PORT_SECURE, PORT_PLAIN])),
         rule("from", &clients, &with_tunnel([PORT_CLIENT, PORT_PLAIN])),
         rule(
@@ -125,7 +127,8 @@ fn spec(pass: &Pass<'_>, settings: &NetworkPolicySettings, operator_namespace: &
             rule("to", &json!(settings.peers_from), &[PORT_PEER]),
         ];
         let further = further.iter().map(|rule| json!(rule));
-        // Within one Kubernetes cluster, the policy sees the pod's port instead of the gateway's.
+        // Allow the pod's port as well as the gateway's port. If both rings are in one Kubernetes
+        // cluster, the policy sees the pod's port.
         let ports: BTreeSet<u16> = links
             .iter()
             .flat_map(|link| [link.port, PORT_SECURE])
@@ -145,8 +148,8 @@ fn spec(pass: &Pass<'_>, settings: &NetworkPolicySettings, operator_namespace: &
     spec
 }
 
-/// The scratch pod accepts requests only from the operator, and has the nodes' extra egress rules
-/// to reach the bucket.
+/// The policy for the temporary pod that works on backups. That pod accepts requests only from the
+/// operator. It gets the same extra egress rules as the nodes, so that it can reach the bucket.
 fn scratch_spec(
     cluster: &Cluster,
     settings: &NetworkPolicySettings,
@@ -170,7 +173,7 @@ fn scratch_spec(
     spec
 }
 
-/// The rules for DNS and for the control plane of a mesh.
+/// The egress rules that let a pod reach DNS and the control plane of a service mesh.
 fn platform_egress(mesh: Option<&Mesh>) -> impl Iterator<Item = Value> {
     let dns = |port| [port_of(port, "UDP"), port_of(port, "TCP")];
     let rules = [

@@ -17,10 +17,11 @@ use crate::ring::access::{UserLine, Users};
 use crate::ring::{Ring, databases};
 use crate::spec::{Cluster, SourceName};
 
-/// The user `default` counts towards the engine's limit on users.
+/// The most users that the ACL files may define. It is one below the engine's limit, because the
+/// user `default` counts too.
 const MAX_FURTHER_USERS: usize = MAX_USERS - 1;
 
-/// The users of all files together.
+/// The result of merging all ACL files.
 #[derive(Default)]
 pub(super) struct Joined {
     pub(crate) users: Users,
@@ -31,9 +32,10 @@ pub(super) struct Joined {
 
 struct File<'a> {
     source: SourceName,
-    /// As in [`UserLine::file`].
+    /// Identifies the ACL file, in the same form as [`UserLine::file`].
     id: String,
-    /// `None` if the object or its entry is missing, or cannot be read.
+    /// The file's content. `None` if its Secret or ConfigMap cannot be read, is missing, or lacks
+    /// the key.
     text: Option<&'a str>,
     users: Result<Users, String>,
 }
@@ -70,8 +72,8 @@ impl<'a> File<'a> {
         let lines = self.text.unwrap_or_default().lines().map(str::trim_start);
         let lines = lines.filter(|line| !line.starts_with('#'));
         let words: BTreeSet<&str> = lines.flat_map(str::split_whitespace).collect();
-        // A file that is missing and has never defined a user may be a renamed file, with a typo in
-        // the spec.
+        // A missing file that has never defined a user may be a renamed file whose new name has a
+        // typo in the spec. So it may define the users that are in no other file.
         let may_be_renamed =
             self.text.is_none() && !earlier.values().any(|it| self.is_origin_of(it));
         let may_have = |(name, user): &(&String, &UserLine)| {
@@ -107,8 +109,8 @@ fn parse(text: &str, key: &str, id: &str, is_old: bool) -> Result<Users, String>
             user.replace_database_rules();
         }
         let line = user.to_string();
-        // Check the line as the engines get it: it also spells out the default rules, and engines
-        // apply the same limit to it.
+        // Count the words of the line in the form that is sent to the engines. That form also
+        // spells out the default rules, and the engines apply the same limit to it.
         if line.split(' ').count() > MAX_USER_WORDS {
             let name = shown_user(&user.name);
             return Err(format!(
@@ -126,8 +128,8 @@ fn parse(text: &str, key: &str, id: &str, is_old: bool) -> Result<Users, String>
     Ok(users)
 }
 
-/// The users of the spec's ACL files. A user that is affected by a problem keeps its line from
-/// `earlier`.
+/// Reads the users from the spec's ACL files. A user whose file has a problem keeps its ACL line
+/// from `earlier`.
 pub(super) fn read(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -138,8 +140,7 @@ pub(super) fn read(
     let mut files: Vec<File<'_>> = files
         .map(|(source, key)| File::read(sources, source, key, databases::awaits_upgrade(ring)))
         .collect();
-    // While the users exceed a limit, each round rejects one more file: the file that has grown
-    // most.
+    // While the users exceed a limit, reject the file that has grown most, and try again.
     loop {
         let joined = join(&files, earlier);
         let Err((why, size)) = check_limits(&joined.users) else {
@@ -157,7 +158,7 @@ pub(super) fn read(
     }
 }
 
-/// How much a user counts towards a limit: 1 for the number of users, or its bytes.
+/// Measures a user against a limit: as 1 for the limit on users, or in bytes for the limit on size.
 type Size = fn(&UserLine) -> usize;
 
 fn check_limits(users: &Users) -> Result<(), (String, Size)> {

@@ -22,8 +22,8 @@ pub(super) fn write(
     let is_there = match (&content, seen) {
         (Content::Entries { entries, .. }, Some(seen)) => seen.entries == *entries,
         (Content::Spec(spec), _) => {
-            // `holds` does not notice a field that was removed from the wanted spec. The digest
-            // does.
+            // Also compare a hash of the wanted spec, because `holds` does not notice that a field
+            // was removed from that spec.
             let hash = objects::pairs([(ANNOTATION_APPLIED_HASH, &digest(spec))]);
             metadata.annotations = Some(hash);
             seen.is_some_and(|seen| {
@@ -45,8 +45,8 @@ pub(super) fn write(
 }
 
 /// Whether `seen` contains every value of `wanted`. The API server adds defaults and drops empty
-/// values, so the two need not be equal. Unlike in the objects of `provision`, a list must have no
-/// extra items, because an extra rule allows more traffic.
+/// values, so the two need not be equal. But a list must have no extra items, because an extra rule
+/// in a network policy allows more traffic. (The check in `provision` allows extra items.)
 fn holds(wanted: &Value, seen: &Value) -> bool {
     match wanted {
         Value::Object(fields) => fields.iter().all(|(key, field)| holds(field, &seen[key])),

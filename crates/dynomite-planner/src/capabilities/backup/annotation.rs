@@ -42,8 +42,8 @@ pub(super) fn on_annotation(view: &BackupView<'_>, name: &str, step: &mut Step) 
     step.answer(ANNOTATION_BACKUP, name, event);
 }
 
-/// The message for a request whose name belongs to a finished backup. That backup cannot satisfy
-/// the request, which is for the current data.
+/// The message for a backup request whose name is already used by a finished backup. The old backup
+/// cannot satisfy the request, because it lacks the later writes.
 pub(crate) fn name_taken(name: &str, there: &DynomiteBackup) -> String {
     let made = there.metadata.creation_timestamp.as_ref();
     let made = made.map_or_else(String::new, |at| format!(" of {}", at.0));
@@ -53,7 +53,8 @@ pub(crate) fn name_taken(name: &str, there: &DynomiteBackup) -> String {
     )
 }
 
-/// Kubernetes' rule for names: each part between dots begins and ends with a letter or a digit.
+/// Whether `text` is a valid backup name. As in Kubernetes, each part between dots must begin and
+/// end with a letter or a digit.
 pub(crate) fn is_name(text: &str) -> bool {
     let fine = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     let is_part = |part: &str| {

@@ -6,7 +6,8 @@
 //!                                                                          └─ none, or unreadable ──▶ Failed
 //! ```
 //!
-//! The manifests are the source of truth. Nothing here writes to a backup store or deletes from it.
+//! Each backup's manifest file in the bucket is the source of truth. Nothing here writes to a
+//! backup store or deletes from it.
 
 use std::collections::BTreeSet;
 
@@ -32,11 +33,11 @@ use crate::reason;
 use crate::ring::backup_store::{NoPlace, named_or_first, place, rings_prefix, url};
 use crate::turns::backups::{imported_directory, is_active};
 
-/// The annotation value for the ring's own backups.
+/// The annotation value that imports this ring's own backups, as opposed to those of another ring.
 const OWN: &str = "rebuild";
-/// How many backups of a store get a `DynomiteBackup`, newest first.
+/// The most backups that are imported from one backup store, newest first.
 const OBJECTS: usize = 500;
-/// How many objects one pass creates.
+/// The most `DynomiteBackup` objects that one reconcile creates.
 const AT_ONCE: usize = 50;
 const NAME_MAX: usize = 253;
 
@@ -58,7 +59,8 @@ pub(crate) fn import(
     status
 }
 
-/// Why an import has not succeeded: reason and message.
+/// Why the import of a stored backup is still pending, or has failed for good. Both variants hold a
+/// reason and a message.
 enum NotImported {
     Yet(&'static str, String),
     Never(&'static str, String),
@@ -119,7 +121,7 @@ fn read_into_status(
     ))
 }
 
-/// Copies the facts of a manifest into the status.
+/// Fills the status of an imported backup from its manifest file.
 fn fill(
     status: &mut DynomiteBackupStatus,
     place: &BackupPlace,
@@ -142,12 +144,13 @@ fn fill(
     status.size = size(stored);
     status.keys = manifest.keys();
     status.time = manifest.backup.time.map_or_default(|it| it.to_string());
-    // An import must not trigger retention, which runs only after a backup that the ring has taken
+    // Mark retention as done, because it should run only after a backup that the ring has taken
     // itself.
     status.retention_done = true;
 }
 
-/// Creates the missing `DynomiteBackup`s that the annotation asks for, then removes the annotation.
+/// Handles the annotation that imports stored backups: creates the missing `DynomiteBackup`s, then
+/// removes the annotation.
 pub(crate) fn rebuild(view: &BackupView<'_>, step: &mut Step) {
     let Some(value) = &view.cluster.catalog_asked else {
         return;
@@ -178,8 +181,8 @@ pub(crate) fn rebuild(view: &BackupView<'_>, step: &mut Step) {
     step.answer(ANNOTATION_CATALOG, value, event);
 }
 
-/// The number of stored backups, and the `DynomiteBackup`s to create. `Err(None)` means that a listing
-/// is pending.
+/// Returns the number of stored backups, and the `DynomiteBackup`s to create for them. `Err(None)`
+/// means that a backup store is still being listed.
 fn missing(
     view: &BackupView<'_>,
     value: &str,
@@ -225,7 +228,7 @@ fn missing(
             .filter(|directory| !known.contains(&directory.to_string()));
         objects.extend(lacking.map(|directory| object(view, &store.name, directory)));
     }
-    // Two stores may hold copies of one backup.
+    // Remove duplicates, because two backup stores may hold copies of the same backup.
     objects.sort_by(|a: &DynomiteBackup, b| a.metadata.name.cmp(&b.metadata.name));
     objects.dedup_by(|a, b| a.metadata.name == b.metadata.name);
     objects.retain(|object| {
@@ -235,7 +238,7 @@ fn missing(
     Ok((found, objects))
 }
 
-/// The directories in a store that already have a `DynomiteBackup`.
+/// The backup directories in one backup store that already have a `DynomiteBackup`.
 fn recorded_directories(
     view: &BackupView<'_>,
     first: Option<&String>,
@@ -263,8 +266,8 @@ fn recorded_directories(
         .collect()
 }
 
-/// The `DynomiteBackup` for a directory. It is named after the full name of the directory, so it is
-/// created only once and does not collide with another backup.
+/// Builds the `DynomiteBackup` that imports a backup directory. It is named after the full name of
+/// the directory, so it is created only once and does not collide with another backup.
 fn object(view: &BackupView<'_>, store: &str, directory: &Directory) -> DynomiteBackup {
     let name: String = directory.id.to_string().chars().take(NAME_MAX).collect();
     let name = name.to_ascii_lowercase().replace('_', "-");
@@ -277,8 +280,8 @@ fn object(view: &BackupView<'_>, store: &str, directory: &Directory) -> Dynomite
     backup
 }
 
-/// The annotations for a finished backup (its final phase and its directory), if any of them is
-/// missing or outdated.
+/// The annotations that record a finished backup's final phase and its directory. `None` if they
+/// need no update.
 pub(crate) fn missing_annotations(backup: &DynomiteBackup) -> Option<Pairs> {
     let status = backup.status.as_ref()?;
     let phase = status.phase.filter(|phase| phase.is_final())?;

@@ -1,5 +1,6 @@
-//! Finishes a backup: writes its manifest and removes the objects of failed attempts. Also handles
-//! its finalizer and its deletion.
+//! Finishes a backup: writes its manifest (the file that lists its snapshots), and deletes what
+//! failed attempts have left in the bucket. Also handles the finalizer and the deletion of a
+//! `DynomiteBackup`.
 
 use std::fmt::Write as _;
 
@@ -24,11 +25,11 @@ use crate::ring::backup_store::{NoPlace, place_of};
 use crate::ring::hash_tag;
 use crate::turns::backups::{imported_directory, is_active};
 
-/// How long writing the manifest is retried. All data is stored by then, so even a denied request
-/// is retried: somebody may still replace or correct the credentials.
+/// How long writing the backup's manifest is retried. All data is stored by then, so even a denied
+/// request is retried: somebody may still correct the credentials.
 pub(super) const MANIFEST_TIMEOUT: SignedDuration = SignedDuration::from_mins(30);
-/// How long removing the objects of failed attempts is retried. After that, retention finds them
-/// later.
+/// How long the operator tries to delete the uploads of failed attempts. After that, they are left
+/// to retention.
 const CLEANUP_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 /// How long the deletion of a `DynomiteBackup` waits for the bucket. It is limited so that the
 /// namespace can still be deleted.
@@ -37,7 +38,8 @@ const DELETION_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
 /// finish sooner.
 const DELETION_NOTICE_DELAY: SignedDuration = SignedDuration::from_secs(15);
 
-/// Writes the manifest once all tokens are done, and updates the status.
+/// Writes the backup's manifest once all tokens have uploaded their snapshots, and updates the
+/// status.
 pub(crate) fn finish(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, step: &mut Step) {
     let now = view.now;
     let manifest = match manifest(view, status) {
@@ -60,7 +62,7 @@ pub(crate) fn finish(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, s
     };
     let digest = Sha256::of(text.as_bytes());
     let key = format!("{}{}", status.directory, BackupObject::Manifest);
-    // The manifest has the same bytes each time, so it may be written twice.
+    // It is safe to repeat this write, because the manifest has the same bytes each time.
     let put = BucketTask::Request(BucketAction::Put { key, text });
     match view.order(&place, put, step) {
         TaskProgress::Done(TaskOutput::Answer(BucketAnswer::Done)) => {
@@ -101,7 +103,7 @@ pub(crate) fn finish(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, s
                 now,
             );
         }
-        // After a restart of the operator the last error stays in the status.
+        // Keep the last error in the status while a restarted operator tries the write again.
         TaskProgress::Running if status.reason == reason::MANIFEST_WAITS => {}
         TaskProgress::Running => set_phase(status, BackupPhase::Writing, "", "", now),
     }
@@ -122,7 +124,8 @@ fn manifest(view: &BackupView<'_>, status: &DynomiteBackupStatus) -> Result<Mani
     let started = status.started_at.as_ref().map(|at| at.0);
     let first = begins.chain(started).min();
     let tokens: Vec<_> = snapshots.iter().map(|snapshot| snapshot.token).collect();
-    // The keys of a derived backup lie where the ring of its base has put them.
+    // A backup that was computed by replaying the archive keeps the key placement of its base
+    // backup. So take the hash function and the hash tag from that base.
     let (time, hash, hash_tag) = if status.time.is_empty() {
         (
             None,
@@ -135,7 +138,7 @@ fn manifest(view: &BackupView<'_>, status: &DynomiteBackupStatus) -> Result<Mani
     };
     let backup = Backup {
         id: status.id.clone(),
-        // A node's clock may be behind the operator's.
+        // Prefer the operator's start time, because a node's clock may be behind.
         started_at: started.or(first).unwrap_or(view.now),
         finished_at: ends.chain(started).max().unwrap_or(view.now),
         operator_version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -159,7 +162,8 @@ fn manifest(view: &BackupView<'_>, status: &DynomiteBackupStatus) -> Result<Mani
     })
 }
 
-/// Removes the objects in a backup's directory that its manifest does not list.
+/// Deletes everything in a backup's directory in the bucket that is not part of the completed
+/// backup.
 pub(crate) fn clean(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, step: &mut Step) {
     let ended = status.conditions.iter().filter(|c| c.status == "True");
     let Some(since) = ended.map(|c| c.last_transition_time.0).max() else {
@@ -168,8 +172,8 @@ pub(crate) fn clean(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, st
     };
     let late = view.now.duration_since(since) > CLEANUP_TIMEOUT;
     let mut keep = Vec::new();
-    // Of a failed backup, delete even the manifest: it may have been written although the reply was
-    // lost.
+    // For a failed backup, keep nothing, not even the manifest. It may have been written although
+    // the reply was lost.
     if status.phase == Some(BackupPhase::Completed) {
         let entries = status
             .tokens
@@ -191,7 +195,8 @@ pub(crate) fn settle(status: &mut DynomiteBackupStatus) {
     }
 }
 
-/// Deletes the objects of a backup, except for `keep`. An error says why that is not done yet.
+/// Deletes a backup's objects from the bucket, except for `keep`. An error says why that is not
+/// done yet.
 fn remove(
     view: &BackupView<'_>,
     status: &DynomiteBackupStatus,
@@ -219,7 +224,8 @@ pub(crate) fn deletion(view: &BackupView<'_>, backup: &DynomiteBackup, step: &mu
     let whole = status.phase == Some(BackupPhase::Completed);
     let wanted = backup.spec.deletion_policy == BackupDeletionPolicy::Delete || !whole;
     let mut problem = None;
-    // An imported backup does not own its objects.
+    // Never delete the data of an imported backup, because its `DynomiteBackup` does not own that
+    // data.
     if wanted && !status.directory.is_empty() && imported_directory(backup).is_none() {
         problem = remove(view, &status, Vec::new(), step).err();
     }
@@ -259,12 +265,12 @@ pub(crate) fn has_finalizer(backup: &DynomiteBackup) -> bool {
     backup.finalizers().iter().any(|it| it == BACKUP_FINALIZER)
 }
 
-/// Whether a backup needs the finalizer: only while deleting it would have to remove objects from
-/// the bucket. If the operator is uninstalled, a finalizer blocks the deletion of the CRD and of
-/// the namespace.
+/// Whether a `DynomiteBackup` needs the finalizer, which is only while its deletion would have to
+/// remove objects from the bucket. A needless finalizer would block the deletion of the CRD and of
+/// the namespace once the operator is uninstalled.
 pub(crate) fn needs_finalizer(backup: &DynomiteBackup) -> bool {
     let goes_along = backup.spec.deletion_policy == BackupDeletionPolicy::Delete;
-    // An imported backup does not own its objects.
+    // An imported backup needs no finalizer, because it does not own its objects in the bucket.
     (goes_along || needs_cleaning(backup) || is_active(backup))
         && imported_directory(backup).is_none()
 }
@@ -273,8 +279,8 @@ pub(crate) fn needs_finalizer(backup: &DynomiteBackup) -> bool {
 pub(crate) fn set_finalizer(backup: &DynomiteBackup, step: &mut Step) {
     let name = backup.name_any();
     let present = needs_finalizer(backup);
-    // If this pass writes the backup's status, wait for the next pass: the two writes would
-    // conflict.
+    // If this reconcile writes the backup's status, wait for the next reconcile, because the two
+    // writes would conflict.
     if has_finalizer(backup) == present || step.writes_backup(&name) {
         return;
     }

@@ -1,4 +1,5 @@
-//! Decides which failed verifications and restores mark a backup as damaged, so that `latest` skips it.
+//! Decides which failed verifications and restores mark a backup as damaged, so that a restore of
+//! the `latest` backup skips it.
 
 use std::collections::BTreeSet;
 
@@ -81,7 +82,8 @@ pub(crate) fn damaged_token(status: &DynomiteRestoreStatus) -> Option<&RestoreTo
     token.filter(|_| failed && !status.directory.is_empty())
 }
 
-/// Decryption fails in the same way for a changed object and for a wrong key.
+/// Whether a token's report of a damaged backup may instead be due to a wrong encryption key.
+/// Decryption fails in the same way in both cases.
 pub(crate) fn may_be_wrong_key(token: &RestoreTokenStatus) -> bool {
     let parts = serde_json::from_str::<Pinned>(&token.load).map(|pinned| pinned.parts);
     let mut entries = parts.into_iter().flatten().filter_map(|part| part.entry);

@@ -1,8 +1,9 @@
-//! Runs a derived backup: a backup for a past time, computed from an older backup and the archived
-//! log. The scratch pod replays the log, one token after the other.
+//! Runs a *derived backup*: a backup for a past time, computed from an older backup and the
+//! archived log. A temporary pod, the *scratch pod*, replays the log for one token after the other.
 //!
-//! No node of the ring takes a snapshot, so a derived backup queues only for the scratch pod.
-//! `derivation_base` has chosen what is replayed, and `completion` writes the manifest.
+//! No node of the ring takes a snapshot, so a derived backup queues only for the scratch pod. The
+//! module `derivation_base` chooses what is replayed, and `completion` writes the backup's
+//! manifest.
 
 use dynomite_api::contract::{
     ArchiveOrder, BackupPlace, BucketAction, BucketAnswer, ReplayOrder, SnapshotState,
@@ -30,7 +31,7 @@ use crate::ring::backup_store::place;
 /// replay again, which looks like progress, so the stall timeout would never fire.
 const RESTARTS_MAX: i32 = 3;
 
-/// Advances the replay of the first token that is not done.
+/// Advances the replay of the archived log for the first token that is not done.
 pub(super) fn run(
     view: &BackupView<'_>,
     backup: &DynomiteBackup,
@@ -68,8 +69,8 @@ pub(super) fn run(
     }
 }
 
-/// Advances one token's replay. An error gives the reason and message of what blocks it. `limits`
-/// fails a backup that is blocked for too long.
+/// Advances the replay of one token's archived log. An error gives the reason and message of what
+/// blocks it. The module `limits` fails a backup that is blocked for too long.
 fn advance(
     view: &BackupView<'_>,
     backup: &DynomiteBackup,
@@ -113,7 +114,8 @@ fn advance(
     scratch.hand_credentials(step, &place);
     wait(token, "", "");
     if token.phase == BackupTokenPhase::Waiting {
-        // The status records the attempt before the pod acts on it.
+        // Only record the attempt in the status now. A later reconcile starts the replay, so that a
+        // restarted operator knows about it.
         token.phase = BackupTokenPhase::Running;
         (token.node, token.pod_uid) = (scratch.name.to_owned(), scratch.pod_uid.to_owned());
         (token.started_at, token.not_before) = (Some(Time(now)), None);
@@ -187,8 +189,8 @@ fn replay(
             let why = format!("unexpected answer from the scratch pod: {other:?}");
             again(token, reason::UNEXPECTED_ANSWER, &why, backoff, now);
         }
-        // A replay keeps running after a request to the pod times out, so a missing reply is not a
-        // failure.
+        // Do not count a missing reply as a failure, because the replay keeps running after a
+        // request to the pod times out.
         TaskProgress::Failing(error, _) if error.origin != FailureOrigin::NoAnswer => {
             if error.is_transient() || error.is_denial() {
                 again(token, &error.reason, &error.message, backoff, now);

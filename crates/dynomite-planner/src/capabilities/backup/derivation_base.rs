@@ -1,5 +1,5 @@
-//! Starts a derived backup: finds the base backup and the chains of archived writes that reach the
-//! requested time, and records them in the status.
+//! Starts a backup for a past time (a *derived backup*). It finds the base backup and the archived
+//! writes that reach the requested time, and records them in the status.
 
 use std::collections::BTreeMap;
 
@@ -27,12 +27,13 @@ const CLOCK_SKEW_MARGIN: SignedDuration = SignedDuration::from_secs(2);
 /// How much longer than the upload interval the next upload of the archive may take to arrive.
 const UPLOAD_MARGIN: SignedDuration = SignedDuration::from_secs(40);
 
-/// The content of `status.replay`. With it, a restarted operator requests the same replay.
+/// What to replay for a backup of a past time. It is saved in `status.replay`, so that a restarted
+/// operator requests the same replay.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Replay {
     pub(super) time: Timestamp,
     pub(super) base: Manifest,
-    /// For each token of the base backup, the bucket key of the head that describes its chain of
+    /// For each token of the base backup, the key of the bucket object that describes the token's
     /// archived writes.
     pub(super) heads: BTreeMap<u32, String>,
 }
@@ -99,7 +100,7 @@ fn pin(
     };
     status.time = moment.time.to_string();
     status.base.clone_from(&moment.directory);
-    // A parsed manifest always serialises.
+    // Ignore the error, because a manifest that was parsed can always be serialised.
     status.replay = serde_json::to_string(&replay).unwrap_or_default();
     Ok(())
 }
@@ -170,9 +171,9 @@ fn search<'a>(
     })
 }
 
-/// Whether to wait for the next upload, because it should cover a `time` that lies after the
-/// archive's end. The wait is bounded: this turns false when no upload has arrived within the
-/// interval and its margin.
+/// Whether to wait for the next upload of archived writes, because it should cover the requested
+/// `time`. The archive currently ends at `until`. The wait ends if no upload arrives within the
+/// upload interval plus a margin.
 fn is_due(
     view: &BackupView<'_>,
     backup: &DynomiteBackup,
@@ -181,8 +182,8 @@ fn is_due(
 ) -> bool {
     let log = view.cluster.spec.backup_log();
     let interval = SignedDuration::from_secs(log.map_or(0, |it| it.interval_seconds.into()));
-    // An idle ring rarely uploads its heads, until it learns of this backup. So count the wait from
-    // the backup's creation.
+    // Count the wait from the backup's creation at the earliest. An idle ring rarely updates the
+    // archive, and speeds up only when it learns of this backup.
     let may_have_rested = backup.spec.source_cluster.is_none()
         && view.cluster.status_windows.last().is_some_and(|it| it.open);
     let created = backup

@@ -1,4 +1,5 @@
-//! The backup part of a cluster's status: the last good backup, the schedules, and `BackupHealthy`.
+//! Computes the backup part of a cluster's status: the last good backup, the schedules, and the
+//! condition `BackupHealthy`.
 
 use dynomite_api::crd::{
     BackupPhase, ClusterBackupStatus, DynomiteBackup, ScheduleStatus, VerificationPhase,
@@ -21,7 +22,7 @@ use crate::turns::backups::{imported_directory, is_derived, is_taken, phase};
 /// starts no other backup.
 const STALL_THRESHOLD: SignedDuration = SignedDuration::from_hours(1);
 
-/// `status.backup`; `None` where the spec has no stores.
+/// Computes `status.backup`. `None` if the spec has no backup stores.
 pub(crate) fn cluster_status(
     cluster: &Cluster,
     observed: &Observed,
@@ -36,7 +37,7 @@ pub(crate) fn cluster_status(
         .max_by_key(|(at, _)| *at);
     let proven = last_verified(&in_order(observed));
     let schedules = spec.schedules.iter().map(|schedule| {
-        // A new schedule does not catch up on times before it was added.
+        // Start a new schedule from now, so that it does not catch up on times before it was added.
         let last = last_handled(cluster, observed, schedule, now).unwrap_or(now);
         let (next, message) = for_status(due_of(cluster, schedule, last, now));
         ScheduleStatus {
@@ -57,7 +58,7 @@ pub(crate) fn cluster_status(
     })
 }
 
-/// An imported backup may belong to another ring.
+/// Whether the backup holds this ring's data. An imported backup may come from another ring.
 fn is_own(cluster: &Cluster, backup: &DynomiteBackup) -> bool {
     let status = backup.status.as_ref();
     status.is_some_and(|status| status.cluster_uid == cluster.id.uid)
@@ -83,7 +84,8 @@ fn stalled(observed: &Observed, now: Timestamp) -> Option<String> {
     let name = backup.metadata.name.as_deref().unwrap_or_default();
     let status = backup.status.as_ref();
     let of_tokens = status.into_iter().flat_map(|status| &status.tokens);
-    // Skip queued tokens: they wait for another token, which is the real cause.
+    // Skip the messages of queued tokens, because they only wait for another token, which is the
+    // real cause.
     let of_tokens = of_tokens.filter(|token| token.reason != reason::QUEUED);
     let mut said = status
         .map(|status| &status.message)
@@ -115,8 +117,8 @@ pub(super) fn last_verified<'a>(backups: &[&'a DynomiteBackup]) -> Option<&'a Dy
     last.map(|(_, backup)| backup)
 }
 
-/// The condition `BackupHealthy`: its status, reason and message; `None` where
-/// the spec has no stores.
+/// The status, reason and message of the condition `BackupHealthy`. `None` if the spec has no
+/// backup stores.
 pub(crate) fn health(
     cluster: &Cluster,
     observed: &Observed,

@@ -1,5 +1,5 @@
-//! The limits of a backup: its timeouts, and how many tokens are backed up at once. A backup that
-//! is blocked for too long fails with the reason, so that the next backup can run.
+//! Enforces a backup's timeouts, and limits how many tokens are backed up at once. A backup that is
+//! blocked for too long fails, so that the next backup can run.
 
 use dynomite_api::Token;
 use dynomite_api::contract::BackupPlace;
@@ -43,7 +43,7 @@ const BUSY: [&str; 4] = [
 pub(super) const SNAPSHOT_REPORT_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
 /// How long a node may take to begin its snapshot. Then the next node is tried.
 pub(super) const SNAPSHOT_START_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
-/// How long a token waits for a node that can take its snapshot.
+/// How long a backup waits for any replica of a token to become able to take the snapshot.
 pub(super) const NO_NODE_TIMEOUT: SignedDuration = SignedDuration::from_hours(1);
 /// How long a snapshot waits for warm-ups and restarts of nodes. Then it begins anyway, because
 /// they may be stuck.
@@ -70,8 +70,8 @@ pub(crate) fn enforce(
         status.waiting_since = None;
     }
     let since = wait_start(&mut status.waiting_since, view.now);
-    // The message is empty during the first attempt of a task. Do not fail then, because the
-    // attempt may succeed.
+    // Do not fail the backup while the message is empty. That means that the first request to the
+    // bucket is still running, and it may succeed.
     if view.now.duration_since(since) > limit && !message.is_empty() {
         let minutes = limit.as_mins();
         let message = format!(
@@ -81,9 +81,9 @@ pub(crate) fn enforce(
     }
 }
 
-/// Whether the new reason has the short timeout and the previous reason did not. The timer restarts
-/// in that case. Otherwise, after a long wait for something else, one failed read of a Secret would
-/// fail the backup at once.
+/// Whether the reason for waiting has changed from one with a long timeout to one with the short
+/// timeout. The timer must then restart. Otherwise, after a long wait for something else, one
+/// failed read of a Secret would fail the backup at once.
 pub(super) fn shortens_limit(before: &str, now: &str) -> bool {
     MISCONFIGURED.contains(&now) && !MISCONFIGURED.contains(&before)
 }
@@ -118,8 +118,9 @@ fn limit(
         return Some(SHORT_WAIT_TIMEOUT);
     }
     if status.phase == Some(BackupPhase::Writing) {
-        // While a node is trying to write the manifest, `finish` applies the timeout to the failed
-        // writes instead. That way a restarted operator tries again before it fails the backup.
+        // Apply no timeout here while a node is trying to write the backup's manifest. `finish`
+        // times the failed writes instead, so a restarted operator tries again before it fails the
+        // backup.
         let mut nodes = view.ring.nodes.iter();
         let is_tried = reason == reason::MANIFEST_WAITS && nodes.any(Node::answers);
         return (!is_tried).then_some(MANIFEST_TIMEOUT);
@@ -131,7 +132,8 @@ fn limit(
     })
 }
 
-/// The reason and message of other work that a token's snapshot waits for, for at most [`YIELD_TIMEOUT`].
+/// Why a token's snapshot should wait for a warm-up or a node's restart, as reason and message. The
+/// snapshot waits for at most [`YIELD_TIMEOUT`].
 pub(super) fn yields_to(
     view: &BackupView<'_>,
     token: Token,
@@ -150,7 +152,8 @@ pub(super) fn yields_to(
     Some((reason::WARM_UP_FIRST, message))
 }
 
-/// Assigns waiting tokens to nodes, within the limits.
+/// Chooses a node for each token that still needs a snapshot, as far as `spec.backup.parallelism`
+/// allows.
 pub(super) fn assign(
     view: &BackupView<'_>,
     status: &mut DynomiteBackupStatus,

@@ -1,5 +1,5 @@
-//! The lifecycle of a `DynomiteBackup`: computes its next status from its last status and the
-//! nodes' reports.
+//! Runs the lifecycle of a `DynomiteBackup`. It computes the backup's next status from its last
+//! status and the nodes' reports.
 //!
 //! ```text
 //!  Pending --id, directory, tokens--> Running --every token Done--> Writing --manifest--> Completed
@@ -83,7 +83,8 @@ pub(crate) struct BackupView<'a> {
     pub(crate) ring: &'a Ring<'a>,
     pub(crate) underway: &'a Underway<'a>,
     pub(crate) now: Timestamp,
-    /// Whether another step is taking nodes out of service. No snapshot begins meanwhile.
+    /// Whether another part of this reconcile is taking nodes out of service. No snapshot begins
+    /// meanwhile.
     pub(crate) moving: bool,
 }
 
@@ -157,8 +158,8 @@ pub(crate) fn is_unsettled(backup: &DynomiteBackup) -> bool {
     leaving || needs_cleaning(backup) || is_active(backup)
 }
 
-/// Whether anything is left to do for one of a cluster's backups, so that the
-/// Secrets of its stores are needed.
+/// Whether any backup of the cluster has work left, so that the operator must read the Secrets of
+/// the backup stores.
 pub fn backups_need_stores(cluster: &Cluster, backups: &BTreeMap<String, DynomiteBackup>) -> bool {
     let verified = verification::is_verified_now;
     cluster.catalog_asked.is_some()
@@ -181,7 +182,7 @@ pub(crate) fn advance(
         } else if let Err((reason, why)) = begin(view, backup, &mut status) {
             postpone(&mut status, reason, &why, view.now);
         }
-        // The status records the choice before any node acts on it.
+        // Return here, so that the status records the choice before any node acts on it.
         return status;
     }
     if status.cluster_uid != view.cluster.id.uid {
@@ -217,8 +218,9 @@ fn run(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, busy: &mut Busy
         }
         Err(why) => return fail(status, why.reason(), &why.message(), view.now),
     };
-    // A rescale does not hand over a key range during a backup. But after a stale read from the API
-    // server, each may have started without seeing the other.
+    // Fail the backup if a key range has changed its owner since the backup began. A rescale
+    // normally waits for backups. But after a stale read from the API server, each may have started
+    // without seeing the other.
     let (rescale, begun_with) = (&view.ring.rescale, status.tokens.iter().map(|it| it.token));
     if rescale.desired().is_some() && !begun_with.eq(rescale.ends(&view.ring.tokens)) {
         let message = "a range has moved during the backup, because of a rescale: create another DynomiteBackup";
@@ -248,7 +250,8 @@ fn run(view: &BackupView<'_>, status: &mut DynomiteBackupStatus, busy: &mut Busy
     }
 }
 
-/// Creates the backups that the annotation, the schedules and the archive ask for.
+/// Creates the backups that are requested by the annotation, due by a schedule, or needed for
+/// point-in-time recovery.
 pub(crate) fn triggers(view: &BackupView<'_>, step: &mut Step) {
     if let Some(name) = &view.cluster.backup_asked {
         on_annotation(view, name, step);

@@ -1,4 +1,4 @@
-//! The phase, the progress and the size in the status of a `DynomiteBackup`.
+//! Sets the phase, the progress and the size in the status of a `DynomiteBackup`.
 
 use dynomite_api::crd::{
     BackupPhase, BackupTokenPhase, BackupTokenStatus, DynomiteBackupStatus, set_outcome,
@@ -50,7 +50,7 @@ pub(super) fn count(status: &mut DynomiteBackupStatus) {
     status.size = size(stored);
 }
 
-/// The beginning of a completed backup's message.
+/// The first part of a completed backup's status message, with its number of tokens and its size.
 pub(super) fn summary(status: &DynomiteBackupStatus, manifest: &Manifest) -> String {
     let has_unit = status.size.ends_with('i');
     let unit = if has_unit { "" } else { " bytes" };

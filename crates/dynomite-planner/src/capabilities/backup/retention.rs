@@ -37,14 +37,15 @@ const FAILED: usize = 3;
 /// How long retention is retried after a backup. It runs again after the next backup.
 const RETENTION_TIMEOUT: SignedDuration = SignedDuration::from_hours(1);
 
-/// The newest completed backup of each store, if retention has not run for it. `backups` is sorted
-/// oldest first.
+/// The newest completed backup of each backup store, if retention has not run since that backup.
+/// `backups` must be sorted oldest first.
 fn wanted<'a>(backups: &[&'a DynomiteBackup]) -> Vec<&'a DynomiteBackup> {
     let mut newest = BTreeMap::new();
     for backup in backups {
         let completed =
             |status: &&DynomiteBackupStatus| status.phase == Some(BackupPhase::Completed);
-        // Neither an import nor a derived backup starts retention.
+        // Skip imported backups and those computed from the archived log, because only a fresh
+        // backup should start retention.
         if let Some(status) = backup.status.as_ref().filter(completed)
             && imported_directory(backup).is_none()
             && !is_derived(backup)
@@ -60,7 +61,7 @@ pub(super) fn is_wanted(backups: &[&DynomiteBackup]) -> bool {
     !wanted(backups).is_empty()
 }
 
-/// Runs retention once for the newest backup of each store.
+/// Runs retention once after the newest backup of each backup store.
 pub(crate) fn retain(view: &BackupView<'_>, backups: &[&DynomiteBackup], step: &mut Step) {
     for backup in wanted(backups) {
         let mut status = status_of(backup);
@@ -117,7 +118,7 @@ fn advance(
     let rules = spec.and_then(|spec| spec.retention.as_ref());
     let policy = rules.map(|rules| Policy {
         count: rules.count,
-        // An age that cannot be parsed keeps every backup.
+        // If the age cannot be parsed, keep every backup.
         age: rules
             .age
             .as_deref()
@@ -158,8 +159,9 @@ fn advance(
     status.retention = notice;
 }
 
-/// Builds the retention task, with all facts from Kubernetes that protect a backup from deletion.
-/// When a fact changes, the task starts over.
+/// Builds the task that deletes expired backups from the bucket. It includes every fact from
+/// Kubernetes that protects a backup from deletion. If one of these facts changes, the task starts
+/// over.
 fn order(
     view: &BackupView<'_>,
     backups: &[&DynomiteBackup],
@@ -199,9 +201,9 @@ fn order(
         }),
         None => None,
     };
-    // Only backups of this backup store count: a backup in another bucket is absent from the
-    // listing, but still exists. The store's name is compared too, because the location has no
-    // endpoint and two stores may share it.
+    // Expect only the backups of this backup store in the bucket's listing. A backup in another
+    // bucket is absent from the listing, but still exists. Compare the backup store's name too,
+    // because the location omits the endpoint and so may be the same for two backup stores.
     let location = url(place, &under);
     let is_older = |status: &DynomiteBackupStatus| {
         status.store == place.store
@@ -242,7 +244,8 @@ fn unfinished(why: &str) -> RetentionNotice {
     }
 }
 
-/// The notice for objects that the bucket keeps after their deletion.
+/// The notice for the status if deleting old backups has freed no space, because the bucket locks
+/// objects or keeps old versions.
 fn kept_by_bucket(report: &RetentionReport) -> Option<RetentionNotice> {
     let (reason, message) = match report.locked.first() {
         Some(key) => (reason::OBJECT_LOCKED, format!(
@@ -294,8 +297,8 @@ fn forget_failed(backups: &[&DynomiteBackup], newer: &DynomiteBackup, step: &mut
     }
 }
 
-/// Whether a backup that the operator created (scheduled, base or rehearsal) has failed and is
-/// cleaned up.
+/// Whether this is a backup that the operator created by itself, and that has failed and is cleaned
+/// up. The operator creates backups for schedules and for point-in-time recovery.
 fn has_failed(backup: &DynomiteBackup) -> bool {
     let scheduled = backup.labels().contains_key(LABEL_SCHEDULE)
         || archive::is_base(backup)

@@ -1,4 +1,4 @@
-//! Scheduled backups: when a schedule is due, and whether it creates a backup.
+//! Decides when a backup schedule is due, and creates its backups.
 
 use dynomite_api::annotations::{ANNOTATION_SCHEDULED_FOR, LABEL_SCHEDULE};
 use dynomite_api::crd::{BackupSchedule, DynomiteBackup};
@@ -23,14 +23,14 @@ pub(super) fn on_schedules(view: &BackupView<'_>, step: &mut Step) {
         let Some(last) = last_handled(view.cluster, view.observed, schedule, view.now) else {
             continue;
         };
-        // An unfinished backup also stands for all the runs that are missed meanwhile. Queued
-        // backups would all run at nearly the same moment, and retention would then delete the
-        // older backups in their favour.
+        // Create no further backup while the schedule has an unfinished one. Queued backups would
+        // all run at nearly the same moment, and retention would then delete the older backups in
+        // their favour.
         if of_schedule(view.observed, schedule).any(is_taken) {
             continue;
         }
         match due_of(view.cluster, schedule, last, view.now) {
-            // A ring that has never served has no data to back up.
+            // Wait until the ring has served once, because before that it has no data to back up.
             Ok(Due::Now(at)) if view.ring.served_since.is_some() => {
                 let why = format!("schedule {} is due", schedule.name);
                 step.act(
@@ -44,8 +44,8 @@ pub(super) fn on_schedules(view: &BackupView<'_>, step: &mut Step) {
     }
 }
 
-/// Warns if a schedule's last run is recorded in the future. The same pass corrects that time in
-/// the status.
+/// Warns if a schedule's last run is recorded in the future. The same reconcile corrects that time
+/// in the status.
 pub(crate) fn tell_reset(name: &str, last: Option<Timestamp>, now: Timestamp, step: &mut Step) {
     if let Some(last) = last.filter(|last| is_ahead(*last, now)) {
         let message = format!(
@@ -71,7 +71,8 @@ fn scheduled(cluster: &Cluster, schedule: &BackupSchedule, at: Timestamp) -> Dyn
     backup
 }
 
-/// Like [`due`], but the cluster may have suspended all schedules.
+/// When a schedule is next due, like [`due`]. Returns `Due::Never` if the cluster has suspended all
+/// schedules.
 pub(super) fn due_of(
     cluster: &Cluster,
     schedule: &BackupSchedule,
@@ -91,8 +92,9 @@ fn of_schedule<'a>(
     all.filter(move |backup| backup.labels().get(LABEL_SCHEDULE) == Some(&schedule.name))
 }
 
-/// The last scheduled time that has been handled. Both the status and the backups are consulted:
-/// the status remembers backups that were deleted, and a new backup may not be in the status yet.
+/// The last scheduled time that needs no further backup. This reads both the cluster's status and
+/// the `DynomiteBackup`s: only the status remembers deleted backups, but a new backup may not be in
+/// the status yet.
 pub(crate) fn last_handled(
     cluster: &Cluster,
     observed: &Observed,

@@ -21,8 +21,8 @@ use crate::plan::{Action, Step};
 use crate::reason;
 use crate::turns::backups::{is_being_derived, phase};
 
-/// The backup that may use the pod. A derived backup has priority over a verification, because
-/// somebody is waiting for its data.
+/// The backup that may use the scratch pod now. A replay of the archived log has priority over a
+/// verification, because somebody is waiting for the replay's result.
 fn user(observed: &Observed) -> Option<&DynomiteBackup> {
     let all = in_order(observed);
     let replays =
@@ -33,7 +33,7 @@ fn user(observed: &Observed) -> Option<&DynomiteBackup> {
         .or_else(|| all.iter().copied().find(|it| is_verified_now(it)))
 }
 
-/// The message for a backup that must wait for the pod.
+/// The status message for `backup`, if it must wait because another backup uses the scratch pod.
 pub(super) fn queued(observed: &Observed, backup: &DynomiteBackup) -> Option<String> {
     let other = user(observed).filter(|it| it.metadata.uid != backup.metadata.uid)?;
     let name = other.name_any();
@@ -51,7 +51,7 @@ pub(super) fn pod_of<'a>(observed: &'a Observed, backup: &DynomiteBackup) -> Opt
     (is_owned && stays).then_some(pod)
 }
 
-/// Deletes the pod, unless its backup may still use it.
+/// Deletes the scratch pod, unless the backup that owns it still needs it.
 pub(crate) fn release(observed: &Observed, step: &mut Step) {
     if let Some(Scratch { pod, .. }) = &observed.scratch
         && user(observed).and_then(|it| pod_of(observed, it)).is_none()
@@ -71,8 +71,8 @@ pub(crate) fn end(pod: &Pod, step: &mut Step) {
     step.act(end, "the scratch pod is not needed any more");
 }
 
-/// Returns the scratch pod if it is reachable, or else the reason and message for waiting. Creates
-/// the pod if it is missing.
+/// Returns the temporary pod that loads backups, if it is reachable. Otherwise returns the reason
+/// and message for waiting, and creates the pod if it is missing.
 pub(super) fn ready<'a>(
     view: &BackupView<'a>,
     backup: &DynomiteBackup,
@@ -120,11 +120,13 @@ pub(super) fn ready<'a>(
     })
 }
 
-/// Describes a snapshot of the backup in `directory` for the scratch pod to load.
+/// Describes one snapshot of the backup in `directory`, in the form that a sidecar needs to load
+/// it.
 pub(super) fn part(directory: &str, manifest: &Manifest, snapshot: &Snapshot) -> RestorePart {
     RestorePart {
         key: format!("{directory}{}", snapshot.object),
-        // A parsed entry always serialises.
+        // Ignore the error, because a snapshot's description that was parsed can always be
+        // serialised.
         entry: serde_json::to_value(snapshot).ok(),
         context: format!("{}/{}", manifest.ring.uid, manifest.backup.id),
         owned: Some(TokenRange {

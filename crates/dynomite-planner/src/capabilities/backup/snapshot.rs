@@ -1,4 +1,5 @@
-//! The snapshot of one token: the choice of its node, the request to that node, and retries.
+//! Runs the snapshot of one token for a backup: chooses a node, builds the request to that node,
+//! and retries failures.
 
 use dynomite_api::Token;
 use dynomite_api::contract::{BackupPlace, SnapshotOrder, SnapshotReport, SnapshotState};
@@ -70,8 +71,8 @@ pub(super) fn was_taken(token: &BackupTokenStatus) -> bool {
     token.phase == BackupTokenPhase::Done || token.stored_bytes > 0 || token.failures > 0
 }
 
-/// Copies the node's report into the status. `begun` says whether the backup store has accepted any
-/// data of this backup.
+/// Copies the node's report about its snapshot into the token's status. `begun` says whether the
+/// backup store has accepted any data of this backup.
 pub(super) fn follow(
     view: &BackupView<'_>,
     (backup, begun): (&str, bool),
@@ -160,7 +161,8 @@ fn heard(token: &mut BackupTokenStatus, report: &SnapshotReport, begun: bool, no
     }
 }
 
-/// Parses the manifest entry, and checks that it belongs to this token and attempt.
+/// Parses the node's description of its finished snapshot, which goes into the backup's manifest.
+/// Checks that it belongs to this token and attempt.
 pub(super) fn checked_entry(
     token: &BackupTokenStatus,
     entry: &serde_json::Value,
@@ -233,8 +235,8 @@ fn unheard(node: &Node<'_>, token: &mut BackupTokenStatus, now: Timestamp) {
     }
 }
 
-/// Counts the attempt as failed, and schedules a retry unless too many have failed. Each attempt
-/// writes its own object.
+/// Counts the snapshot attempt as failed, and schedules a retry unless too many have failed. Each
+/// attempt writes a separate object in the bucket.
 pub(super) fn again(
     token: &mut BackupTokenStatus,
     reason: &str,
@@ -282,8 +284,8 @@ pub(super) fn choose(view: &BackupView<'_>, token: &mut BackupTokenStatus) -> bo
         // by every node.
         let is_too_new = (node.release())
             .is_some_and(|own| view.ring.releases().any(|it| it.reads(own).is_err()));
-        // With an archive, prefer a follower: only its snapshot records a position in the log,
-        // which a replay needs.
+        // If the ring archives its log, prefer a follower. Only a follower's snapshot records the
+        // log position from which a replay starts.
         let lacks_position = view.cluster.spec.backup_log().is_some() && write_order::leads(node);
         (
             cut_off,
@@ -296,8 +298,8 @@ pub(super) fn choose(view: &BackupView<'_>, token: &mut BackupTokenStatus) -> bo
     let whole = |node: &&Node<'_>| node.ready() && sync.behind(&node.name).is_none();
     let mut nodes: Vec<&Node<'_>> = of_token().filter(whole).collect();
     if view.cluster.spec.backup_log().is_some() {
-        // Skip nodes that may be out of sync: at the same position in the log, they may have other
-        // data than their leader.
+        // Skip nodes that may be out of sync, because their data may differ from their leader's at
+        // the same log position. A replay would then start from wrong data.
         nodes.retain(|node| node.follows_home() || !sync.is_poor_donor(&node.name));
     }
     nodes.sort_by_key(rank);
@@ -347,8 +349,8 @@ pub(crate) fn order(
     None
 }
 
-/// The snapshot requests that may still be in a node's desired document, although their snapshots
-/// have finished.
+/// The requests for finished snapshots that may still be in the configuration which the operator
+/// last sent to this node.
 pub(crate) fn earlier_orders(
     cluster: &Cluster,
     observed: &Observed,
@@ -374,7 +376,7 @@ fn order_of(
     status: &DynomiteBackupStatus,
     (pod_uid, attempt): (&str, u32),
 ) -> Option<SnapshotOrder> {
-    // The id of the credentials comes from the status, so that an unreadable Secret does not stop a
+    // Take the id of the credentials from the status, so that an unreadable Secret does not stop a
     // running snapshot.
     let credentials = status.credentials.clone();
     let now = place_with(cluster, &status.store, credentials.clone()).ok();
@@ -398,7 +400,7 @@ fn order_of(
     })
 }
 
-/// The bandwidth limit of a node, in bytes per second.
+/// The bandwidth limit for one node's backup traffic, in bytes per second.
 pub(crate) fn order_limit(cluster: &Cluster) -> Option<u64> {
     let limit = cluster.spec.backup.as_ref()?.bandwidth_limit.as_ref()?;
     quantity::bytes(&limit.0).filter(|bytes| *bytes > 0)

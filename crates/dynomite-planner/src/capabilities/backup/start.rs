@@ -31,13 +31,13 @@ pub(super) fn begin(
     if let Some(message) = awaited_roll(cluster, view.ring, &place.store) {
         return Err((reason::RING_MOVING, message));
     }
-    // Wait only while a rescale changes the owner of a range. A backup may begin while a range is
-    // being copied, because a snapshot omits the keys that its node does not own.
+    // Wait only while a rescale changes the owner of a key range. A backup may begin while a range
+    // is being copied, because a snapshot omits the keys that its node does not own.
     if view.underway.changes_owners() {
         return Err((reason::RESCALING, moves::AWAITS_MOVE.to_owned()));
     }
-    // During a rescale, the nodes that hold databases 1 to 15 may own no key range. A backup has
-    // only snapshots of key ranges, so it would miss these databases.
+    // Wait while a rescale leaves the nodes that hold databases 1 to 15 without a key range. A
+    // backup has only snapshots of key ranges, so it would miss these databases.
     let first_group = view.ring.databases.chosen_group();
     if first_group.is_some_and(|id| view.ring.rescale.token_of(id).is_none()) {
         let message = "waits until the nodes of databases 1 to 15 have a range again: let the \

@@ -1,5 +1,5 @@
-//! Secrets in the URLs of backup stores: warns about them in the spec, and removes them from the
-//! statuses into which operators of older releases copied them.
+//! Warns if the URL of a backup store in the spec contains a secret. Also removes such secrets from
+//! statuses, where older operator releases have copied them.
 
 use dynomite_api::contract::{BackupPlace, ServiceUrl, without_url_secrets};
 use dynomite_api::crd::{
@@ -28,8 +28,8 @@ pub(crate) fn notices(cluster: &Cluster) -> impl Iterator<Item = Notice> {
     })
 }
 
-/// Removes the secrets from a backup's status. Messages are cleaned only after the work that writes
-/// them has finished.
+/// Removes the secrets from URLs in a backup's status. Messages are cleaned only after the backup
+/// and its verification have finished.
 pub(crate) fn clean_backup(status: &mut DynomiteBackupStatus) {
     if may_have_secret(&status.place)
         && let Ok(place) = serde_json::from_str::<BackupPlace>(&status.place)
@@ -52,8 +52,8 @@ pub(crate) fn clean_backup(status: &mut DynomiteBackupStatus) {
     }
 }
 
-/// Like [`clean_backup`], for a restore. Its status keeps each token's `load`, which contains the
-/// URLs, for ever.
+/// Like [`clean_backup`], for a restore. This is needed because a restore's status keeps the URLs
+/// for ever, in each token's field `load`.
 pub(crate) fn clean_restore(status: &mut DynomiteRestoreStatus) {
     for token in &mut status.tokens {
         if may_have_secret(&token.load)
@@ -83,7 +83,8 @@ fn clean_messages<'a>(
     }
 }
 
-/// A cheap first check, because every pass examines every status.
+/// Whether `text` may contain a URL with a secret. The check is cheap, because every reconcile runs
+/// it on every status.
 fn may_have_secret(text: &str) -> bool {
     text.contains("://") && text.contains(['@', '?', '#'])
 }

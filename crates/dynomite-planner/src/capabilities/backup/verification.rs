@@ -1,4 +1,5 @@
-//! Verification: a completed backup is loaded into a scratch store, one token after the other, and compared with its manifest.
+//! Verifies a completed backup. A temporary pod, the *scratch pod*, loads one token after the
+//! other, and compares the result with the backup's manifest.
 //!
 //! ```text
 //!  wanted --> Running --pod--> manifest --> token --> token .. --> Verified
@@ -6,7 +7,8 @@
 //!                +--------------------------------------------> Failed(why)
 //! ```
 //!
-//! A cluster has one scratch pod, so one backup is verified at a time, and none while a backup is derived.
+//! A cluster has only one scratch pod. So one backup is verified at a time, and none while that pod
+//! replays the archived log.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +35,7 @@ use crate::ring::backup_store::{NoPlace, place};
 use crate::spec::Cluster;
 use crate::turns::backups;
 
-/// How long the scratch pod may be missing, or the bucket may fail.
+/// How long a verification waits for a missing scratch pod or a failing bucket before it fails.
 const UNAVAILABLE_TIMEOUT: SignedDuration = SignedDuration::from_mins(30);
 /// How long loading one token may take. This is enough for several hundred gigabytes.
 const TOKEN_LOAD_TIMEOUT: SignedDuration = SignedDuration::from_hours(8);
@@ -76,7 +78,8 @@ fn wanted<'a>(
             && verification_of(backup).is_none()
             && status.is_some_and(|status| status.cluster_uid == cluster.id.uid)
     };
-    // With `spec.verify: true`, a user may also have an imported backup of another ring verified.
+    // An explicit `spec.verify: true` comes first. It also applies to a backup that was imported
+    // from another ring.
     let asked = |backup: &&DynomiteBackup| {
         is_completed(backup)
             && verification_of(backup).is_none()
@@ -87,7 +90,7 @@ fn wanted<'a>(
     }
     let rule = cluster.spec.backup.as_ref()?.verify.as_ref()?;
     let interval = rule.interval.as_deref().and_then(period);
-    // For each store: its newest backup, and the time of its last verification.
+    // For each backup store, find its newest backup and the time of its last verification.
     let mut newest: BTreeMap<&str, &'a DynomiteBackup> = BTreeMap::new();
     let mut last: BTreeMap<&str, Timestamp> = BTreeMap::new();
     let counts = |backup: &&DynomiteBackup| is_completed(backup) && !backups::is_derived(backup);
@@ -166,8 +169,8 @@ fn begin(status: &mut DynomiteBackupStatus, now: Timestamp) {
     set_verified(&mut status.conditions, None, ("", message), now);
 }
 
-/// Writes the status, unless this pass already writes it. A second write would conflict, so the
-/// next pass makes the change instead. Returns whether the write was planned.
+/// Plans a write of the backup's status, and returns whether it did. If this reconcile already
+/// writes that status, a second write would conflict, so the next reconcile makes the change.
 fn write(backup: &DynomiteBackup, status: DynomiteBackupStatus, step: &mut Step) -> bool {
     let name = backup.metadata.name.as_deref().unwrap_or_default();
     if step.writes_backup(name) {
@@ -181,7 +184,7 @@ fn write(backup: &DynomiteBackup, status: DynomiteBackupStatus, step: &mut Step)
     true
 }
 
-/// One pass of a verification. It succeeds when all tokens are loaded.
+/// Advances a verification by one step. The verification succeeds once all tokens are loaded.
 fn advance_one(
     view: &BackupView<'_>,
     backup: &DynomiteBackup,
@@ -194,7 +197,7 @@ fn advance_one(
         return Ok(());
     }
     if verification.reason == reason::QUEUED {
-        // The time in the queue does not count towards any timeout.
+        // Restart the timers, because the time in the queue must not count towards any timeout.
         (verification.updated_at, verification.missing_since) = (Time(view.now), None);
     }
     let place = match place(view.cluster, view.observed, &status.store) {
@@ -240,7 +243,7 @@ fn advance_one(
         verification.phase = VerificationPhase::Verified;
         return Ok(());
     };
-    // Sidecars of older releases reject an entry that has a position in the log.
+    // Omit the snapshot's log position, because sidecars of older releases reject that field.
     let entry = Snapshot {
         log: None,
         ..next.clone()
@@ -260,11 +263,13 @@ fn advance_one(
             waits(verification, "", String::new());
             return Ok(());
         }
-        // A load keeps running after a request to the pod times out. Only `TOKEN_LOAD_TIMEOUT` limits it.
+        // Do not count a missing reply as a failure, because the load keeps running after a request
+        // to the pod times out. Only `TOKEN_LOAD_TIMEOUT` limits the load.
         TaskProgress::Failing(error, lasted) if error.origin == FailureOrigin::NoAnswer => {
             *lasted = SignedDuration::ZERO;
         }
-        // Decryption fails in the same way for a changed object and for a wrong key.
+        // Do not report an encrypted snapshot as damaged, because decryption fails in the same way
+        // for a wrong key.
         TaskProgress::Failing(error, _)
             if error.reason == FAILURE_DAMAGED && next.encryption.is_some() =>
         {
@@ -276,8 +281,8 @@ fn advance_one(
     wait_or_fail(verification, progress, reason::LOADING, &object)
 }
 
-/// Handles a task that has not delivered `object`: waits, or fails the verification. Retries are
-/// limited, because other backups wait for the scratch pod.
+/// Handles a request that has not read or loaded `object`: waits, or fails the verification.
+/// Retries are limited, because other backups wait for the pod that runs verifications.
 fn wait_or_fail(
     verification: &mut BackupVerification,
     progress: TaskProgress<'_>,
@@ -338,7 +343,7 @@ fn waits(verification: &mut BackupVerification, reason: &str, message: String) {
     }
 }
 
-/// Records that loading cannot begin, and fails after the time limit.
+/// Records that the backup cannot be loaded yet, and fails the verification after the time limit.
 fn missing(verification: &mut BackupVerification, now: Timestamp) -> Result<(), Rejection> {
     let since = wait_start(&mut verification.missing_since, now);
     let limit = timeout_for(&verification.reason);
@@ -353,8 +358,8 @@ fn missing(verification: &mut BackupVerification, now: Timestamp) -> Result<(), 
     Err(Rejection(reason.clone(), message))
 }
 
-/// The uncompressed size of a backup's largest object, or of all objects if only their sum is
-/// known.
+/// The uncompressed size of a backup's largest snapshot. If only the total size is known, returns
+/// that.
 fn largest(status: &DynomiteBackupStatus) -> u64 {
     let entries = status
         .tokens

@@ -35,7 +35,8 @@ pub(crate) fn complete(pass: &Pass<'_>) -> Step {
     step
 }
 
-/// Whether a Secret's ring and volumes are deleted, so that Kubernetes is about to delete it too.
+/// Whether the ring and the volume claims that owned a Secret are all deleted, so that Kubernetes
+/// is about to delete the Secret too.
 pub(crate) fn is_left_over(pass: &Pass<'_>, secret: &ObjectMeta) -> bool {
     let owners = owners(secret);
     !owners.is_empty()

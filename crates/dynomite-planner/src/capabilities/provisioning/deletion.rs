@@ -34,8 +34,8 @@ pub(crate) fn delete(pass: &Pass<'_>) -> Step {
     if let Some(notice) = pending_writes(pass) {
         step.wait(notice);
         step.poll(pass.now);
-        // Let the later steps run if they can: the nodes still need new configuration, which stops
-        // further local writes or delivers a repaired link.
+        // Let the rest of the reconcile run if it can. The nodes still need new configuration, to
+        // stop accepting writes in this datacenter or to get a repaired link to the home.
         step.stop = pass.ring.tokens.problem.is_some() || pass.ring.rescale.is_outdated();
         return step;
     }
@@ -49,8 +49,9 @@ pub(crate) fn delete(pass: &Pass<'_>) -> Step {
     step
 }
 
-/// Delays the deletion while this ring has local writes that have not reached the home datacenter.
-/// The wait ends when Kubernetes deletes the racks anyway, as when the namespace is deleted.
+/// Delays the deletion while this ring has acknowledged writes that have not reached the home
+/// datacenter. The delay ends when Kubernetes deletes the racks anyway, for example together with
+/// the namespace.
 fn pending_writes(pass: &Pass<'_>) -> Option<Notice> {
     let (cluster, ring) = (pass.cluster, pass.ring);
     let mut sets = ring.all().filter_map(|node| Some(&node.set?.metadata));
@@ -72,8 +73,8 @@ fn pending_writes(pass: &Pass<'_>) -> Option<Notice> {
     })
 }
 
-/// Deletes the `StatefulSets`, then their volume claims and the token record. The order matters: a
-/// `StatefulSet` that still exists would recreate the claims. Returns whether all are gone.
+/// Deletes the `StatefulSets` first, because they would recreate their volume claims. Then deletes
+/// the claims, and the ConfigMap with the nodes' tokens. Returns whether all are gone.
 fn volumes_are_gone(pass: &Pass<'_>, step: &mut Step) -> bool {
     let mut pods = Vec::new();
     for set in pass.observed.stateful_sets.values() {
@@ -117,8 +118,9 @@ fn volumes_are_gone(pass: &Pass<'_>, step: &mut Step) -> bool {
     gone
 }
 
-/// The finalizer exists only while volumes must be deleted or local writes delivered, so that it does
-/// not block the deletion of a namespace needlessly.
+/// Adds or removes the cluster's finalizer. It is needed only if volumes must be deleted, or if
+/// writes may still have to reach the home datacenter. Otherwise it would needlessly block the
+/// deletion of a namespace.
 pub(super) fn finalizer(pass: &Pass<'_>, step: &mut Step) {
     let writes_locally =
         pass.ring.home.journal_bytes().is_some() || journals::has_pending(pass.cluster, pass.ring);

@@ -27,7 +27,7 @@ pub fn holds(ours: &impl Serialize, seen: &impl Serialize) -> bool {
 /// other lists must be equal in length.
 pub fn differences(ours: &impl Serialize, seen: &impl Serialize) -> Vec<FieldDifference> {
     let mut found = Vec::new();
-    // Objects of Kubernetes always serialise.
+    // Ignore errors, because Kubernetes objects can always be serialised.
     let value = |result: serde_json::Result<Value>| result.unwrap_or_default();
     let (ours, seen) = (serde_json::to_value(ours), serde_json::to_value(seen));
     collect_differences(None, "", &value(ours), Some(&value(seen)), &mut found);
@@ -170,8 +170,8 @@ fn keys_of(field: &str) -> Option<&'static [&'static str]> {
         "volumeMounts" => &["mountPath"],
         "ownerReferences" => &["uid"],
         "topologySpreadConstraints" => &["topologyKey", "whenUnsatisfiable"],
-        // Containers and Services use different merge keys for ports, but both give each port a
-        // name.
+        // Match ports by name. Containers and Services use different merge keys for ports, but both
+        // give each port a name.
         "ports" => &["name", "protocol"],
         _ => return None,
     })
@@ -185,7 +185,7 @@ fn same_quantity(left: &str, right: &str) -> bool {
     matches!((quantity::parse(left), quantity::parse(right)), (Some(l), Some(r)) if l == r)
 }
 
-/// Fields that default to `true`.
+/// Boolean fields that Kubernetes treats as `true` when they are absent.
 const TRUE_WHEN_ABSENT: &[&str] = &[
     "allowPrivilegeEscalation",
     "automountServiceAccountToken",

@@ -1,4 +1,4 @@
-//! Applies an object, and handles fields that users or other controllers change too.
+//! Applies a Kubernetes object, and handles fields that users or other controllers change too.
 //!
 //! ```text
 //! the wanted object has changed                 -> it is applied
@@ -58,7 +58,8 @@ fn repair<T: Serialize + Resource>(pass: &Pass<'_>, step: &mut Step, object: Obj
         .partition(lost);
     let said = hash(object.metadata()) == hash(seen.meta());
     if said {
-        // Keep the annotation of `kubectl rollout restart`: the operator honours it.
+        // Do not revert the annotation of `kubectl rollout restart`, because the operator honours
+        // it.
         ours.retain(|d| !d.field.ends_with(ANNOTATION_RESTARTED_AT));
     }
     if ours.is_empty() {
@@ -96,7 +97,8 @@ fn hash(metadata: &ObjectMeta) -> Option<&String> {
     metadata.annotations.as_ref()?.get(ANNOTATION_APPLIED_HASH)
 }
 
-/// Advice on what to change instead of the operator's object.
+/// Advice for somebody who has edited one of the operator's objects by hand: what to change
+/// instead.
 fn advice_for(cluster: &Cluster, object: &Object, difference: &FieldDifference) -> String {
     let (name, namespace) = (&cluster.id.name, &cluster.id.namespace);
     let field = difference.field.as_str();

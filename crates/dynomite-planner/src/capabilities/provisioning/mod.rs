@@ -1,4 +1,5 @@
-//! Creates and repairs the certificates, token record, Services, disruption budgets and `StatefulSets`.
+//! Creates and repairs a ring's certificates, Services, `PodDisruptionBudgets` and `StatefulSets`,
+//! and the ConfigMap with its tokens (the *token record*).
 
 pub(crate) mod certificates;
 pub(crate) mod credential_owners;
@@ -51,7 +52,8 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
         .or_else(|| store_kind::conflict(cluster, observed))
         .or_else(|| pass.ring.tokens.problem.clone())
     {
-        // Nothing may start while the ring's kind of store or its tokens are uncertain.
+        // Stop the reconcile, because no pod may start while the ring's kind of store or its tokens
+        // are uncertain.
         step.wait(problem);
         step.stop = true;
         return step;
@@ -60,8 +62,9 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
     certificates(pass, &mut step);
 
     if token_record(pass, &mut step) && recreated_ring::ignores_old_record(cluster, observed) {
-        // The record is left from a deleted ring of the same name. Rewrite it before creating
-        // anything else: once a StatefulSet exists, the record's old entries would be trusted.
+        // The ConfigMap with the tokens is left from a deleted ring of the same name. Rewrite it
+        // before creating anything else, because its old entries would be trusted once a
+        // StatefulSet exists.
         return step;
     }
     for service in objects::services(cluster) {
@@ -139,14 +142,14 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
 fn token_record(pass: &Pass<'_>, step: &mut Step) -> bool {
     let (cluster, observed) = (pass.cluster, pass.observed);
     if pass.ring.rescale.is_outdated() {
-        // The record is outdated, and only the nodes know the current ring map. `rescale::rebuild`
-        // rebuilds it from them.
+        // Leave the ConfigMap alone, because it has missed a rescale. Only the nodes know who owns
+        // which keys now, and `rescale::rebuild` rebuilds it from their reports.
         return false;
     }
     let exists = tokens::has_record(cluster, observed);
-    // Nodes become ready only after the record says that the ring has served. If nodes serve and
-    // our copy of the record does not say so, the copy is stale, and rewriting it would erase that
-    // fact.
+    // Do not rewrite the ConfigMap from a stale read, which would erase the fact that the ring has
+    // served. Nodes become ready only after the ConfigMap records that fact. So if nodes serve and
+    // our copy does not record it, our copy is stale.
     if exists && pass.ring.served_since.is_none() && pass.ring.serves() {
         return false;
     }
@@ -167,8 +170,8 @@ fn token_record(pass: &Pass<'_>, step: &mut Step) -> bool {
     exists && step.actions.len() > before
 }
 
-/// Creates the wanted disruption budgets before it deletes obsolete ones. A pod that briefly has
-/// two budgets merely cannot be evicted, while without a budget every eviction would be allowed.
+/// Creates the wanted `PodDisruptionBudgets` before it deletes obsolete ones. A pod that briefly
+/// matches two of them merely cannot be evicted. With none, every eviction would be allowed.
 fn disruption_budgets(pass: &Pass<'_>, step: &mut Step) {
     let seen = &pass.observed.pod_disruption_budgets;
 
@@ -390,7 +393,7 @@ mod tests {
         let mut world = FakeCluster::settled(3, 1);
         assert_eq!(issued(&world), None);
         let made = world.observed.admin_secret.clone();
-        // An operator of an older release created no admin Secret.
+        // Simulate a ring from an older operator release, which created no admin Secret.
         world.observed.admin_secret = Seen::Known(None);
         let what = issued(&world).expect("it is missing");
         assert!(what.new_admin && !what.new_node && !what.new_ca);
@@ -561,7 +564,7 @@ mod tests {
     #[test]
     fn an_outdated_budget_is_deleted_and_foreign_budgets_stay() {
         let mut world = FakeCluster::settled(2, 1);
-        // Add a budget from an operator of an older release, and a budget with another owner.
+        // Add a PodDisruptionBudget from an older operator release, and one that has another owner.
         let mut old = world.observed.pod_disruption_budgets["ring-token-0"].clone();
         old.metadata.name = Some("ring".to_owned());
         let mut strange = old.clone();

@@ -1,10 +1,12 @@
-//! Detects that the operator's view of the spec is older than that of a node.
+//! Detects that the operator has read an older version of the spec than the one from which a node
+//! was configured.
 
 use crate::plan::Pass;
 use crate::ring::Node;
 
-/// The nodes that know a newer generation of the resource. Then our view is stale, and acting on it
-/// could undo the newer spec.
+/// The nodes whose configuration comes from a newer generation of the DynomiteCluster than the
+/// operator has read. If there are any, the operator must not act, because it could undo the newer
+/// spec.
 pub(super) fn nodes_with_newer_spec<'p>(pass: &'p Pass<'_>) -> impl Iterator<Item = &'p Node<'p>> {
     pass.ring.all().filter(|node| {
         node.document().is_some_and(|held| {

@@ -1,5 +1,6 @@
-//! A ring's volume claims: annotates each with its token, and expands it to the declared size.
-//! Claims of another ring are refused, and claims that were never bound to a volume are deleted.
+//! Manages a ring's volume claims: annotates each with its token, and expands it to the declared
+//! size. Also refuses the claims of another ring, and deletes claims that were never bound to a
+//! volume.
 
 use std::collections::BTreeMap;
 
@@ -32,8 +33,8 @@ pub(crate) fn assign_tokens(pass: &Pass<'_>) -> Step {
         }
         let size = volume_size::wanted(seen, &pass.cluster.storage.size);
         let wanted = marked(pass, size, node.token.to_string(), seen);
-        // `holds` ignores annotations that only the observed claim has, so check for a leftover
-        // hash tag here.
+        // Check separately for a leftover hash tag annotation, because `drift::holds` ignores
+        // annotations that only the observed claim has.
         let has_tag = seen.annotations().contains_key(ANNOTATION_HASH_TAG);
         let has_stale_tag = has_tag && pass.ring.tokens.hash_tag.is_none();
         if has_stale_tag || !drift::holds(&wanted, seen) {
@@ -91,7 +92,8 @@ fn protect_spare_claims(pass: &Pass<'_>, step: &mut Step) {
     }
 }
 
-/// The wanted claim. It carries the UID, so that the apply cannot recreate a deleted claim.
+/// The volume claim to apply, with its annotations and size. It carries the UID, so that the apply
+/// cannot recreate a deleted claim.
 fn marked(
     pass: &Pass<'_>,
     size: Quantity,
@@ -170,8 +172,8 @@ pub(super) fn foreign_volume(pass: &Pass<'_>, rack: &DeclaredRack) -> Option<Wai
     })
 }
 
-/// Deletes claims that never got a volume, and returns whether there were any. A new `StatefulSet`
-/// would adopt them, with their old class and size.
+/// Deletes the volume claims that never got a volume, and returns whether there were any. Otherwise
+/// a new `StatefulSet` would adopt them, with their old class and size.
 pub(super) fn clear_unbound(pass: &Pass<'_>, rack: &DeclaredRack, step: &mut Step) -> bool {
     let never_bound = |claim: &&PersistentVolumeClaim| {
         let volume = claim.spec.as_ref().and_then(|s| s.volume_name.as_ref());

@@ -1,4 +1,4 @@
-//! The sizes of a ring's volumes, and the sizes that their claims should request.
+//! Works out the size of a ring's volumes, and the size that their claims should request.
 
 use dynomite_api::annotations::ANNOTATION_SIZE;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -9,10 +9,11 @@ use crate::helpers::quantity;
 use crate::observed::pod_status::{self, claim_capacity, claim_request};
 use crate::ring::Ring;
 
-/// The last declared size that a volume has reached. `before` is the value in the previous status.
+/// The last size from the spec that a volume has actually reached. `before` is the value in the
+/// previous status.
 ///
-/// This is not simply the volume's size: a provisioner may allocate more than was declared, and you
-/// must be able to set the spec back to the size that it declared.
+/// This is not simply the volume's size. A provisioner may allocate more than the spec asked for,
+/// and it must stay possible to set the spec back to its earlier value.
 pub(crate) fn reached(
     ring: &Ring<'_>,
     declared: &Quantity,
@@ -38,8 +39,8 @@ fn recorded_size(claim: &PersistentVolumeClaim) -> Option<&String> {
     same.then_some(noted)
 }
 
-/// The annotation that records `size` as the operator's own request. `None` if an administrator set
-/// that size on the claim.
+/// The value of the annotation which records that the operator has requested `size` for this claim.
+/// `None` if an administrator has set that size on the claim.
 pub(crate) fn note<'a>(claim: &'a PersistentVolumeClaim, size: &'a Quantity) -> Option<&'a String> {
     let asks = claim_request(claim).and_then(|asks| quantity::parse(&asks.0));
     if asks == quantity::parse(&size.0) {
@@ -52,9 +53,11 @@ pub(crate) fn note<'a>(claim: &'a PersistentVolumeClaim, size: &'a Quantity) -> 
 /// The size that a claim should request for the `declared` size.
 ///
 /// Volumes never shrink, a volume that an administrator enlarged stays large, and only a bound
-/// claim can grow. If the operator's own request was never granted and the spec was lowered since,
-/// the request is lowered too, at most to the least that Kubernetes accepts: one byte more than the
-/// volume has.
+/// claim can grow.
+///
+/// If the operator's own request was never granted and the spec was lowered since, the request is
+/// lowered too. It stays at least one byte above the volume's size, because Kubernetes accepts no
+/// less.
 pub(crate) fn wanted(claim: &PersistentVolumeClaim, declared: &Quantity) -> Quantity {
     let size = |of: &Quantity| quantity::parse(&of.0);
     let Some(asks) = claim_request(claim) else {

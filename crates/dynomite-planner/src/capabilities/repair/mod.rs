@@ -1,5 +1,5 @@
-//! Brings the replicas of a token back in sync: compares their keys, and renews nodes (has them
-//! copy a replica again).
+//! Brings the replicas of a token back in sync. It compares their keys, and has nodes that are
+//! behind make a full copy of a replica (a *renewal*).
 //!
 //! `ring/missed_writes` finds the nodes that are behind, and `steps/comparison` tells the nodes to
 //! compare.

@@ -1,6 +1,6 @@
-//! Renews nodes that missed writes, one rack at a time. A renewal is a full resync: the node
-//! discards its proof of complete data, and copies a replica. The operator requests it with
-//! `distrust` in the node's desired document.
+//! Renews nodes that missed writes, one rack at a time. A *renewal* is a full resync: the node
+//! discards its proof of complete data, and copies a replica. The operator requests it with the
+//! field `distrust` in the node's configuration (its desired document).
 //!
 //! ```text
 //! behind, and may be spared -> distrust in its document -> out of the endpoints -> copies -> in sync
@@ -9,7 +9,8 @@
 //! If no replica of a token has all writes, copying any one of them would lose writes for good. So
 //! the replicas' keys are compared and repaired first.
 //!
-//! `node_documents` sends the document and writes the Event; this step reports the waits.
+//! The module `node_documents` sends that configuration and writes the Event. This module reports
+//! what the ring is waiting for.
 
 use dynomite_api::contract::{Distrust, NodeReport};
 
@@ -20,15 +21,16 @@ use crate::ring::{Node, write_order};
 use crate::wait::{LeaveRefusal, Notice, Wait, Weight};
 use crate::{reason, safety};
 
-/// Reports the nodes that are behind or partitioned off. Also records writes that are lost in other
-/// ways than by a renewal.
+/// Reports the nodes that are behind or partitioned off. Also records lost writes, except those
+/// that a full resync discards.
 pub(crate) fn renew(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     for node in &pass.ring.nodes {
         if let Some(behind) = pass.ring.sync.behind(&node.name) {
             step.wait(wait_for_copy(node, behind, verdict(pass, node).err()));
         } else if let Some(other) = pass.ring.sync.cut_off_from(&node.name)
-            // A repair of rejected writes has its own finding. The network is not the cause then.
+            // Do not blame the network while the node repairs writes that its store has rejected.
+            // That is reported separately.
             && !node.rejections().is_some_and(|it| it.repairing)
         {
             step.wait(wait_for_contact(pass, node, other));
@@ -73,9 +75,9 @@ fn wait_for_copy(node: &Node<'_>, behind: &Behind, refusal: Option<LeaveRefusal>
             .into();
     }
     let when = refusal.map_or_else(String::new, |refusal| format!("; not yet: {refusal}"));
-    // This raises no finding and no alert: every ring with data passes through this state when it
-    // switches to leader-based replication. A ring that is behind its home datacenter is reported
-    // by the condition `DatacentersLevel`.
+    // Report this routine case without naming the node as faulty, so that no alert fires. Every
+    // ring with data passes through it when it switches to leader-based replication. If the ring is
+    // behind its home datacenter, the condition `DatacentersLevel` reports that.
     Notice::waits(reason::NODE_BEHIND, behind.describe(&node.name) + &when).into()
 }
 
@@ -96,24 +98,24 @@ fn wait_for_contact(pass: &Pass<'_>, node: &Node<'_>, other: &str) -> Wait {
         .into()
 }
 
-/// The instruction to discard the proof and copy a replica, if the node is behind and it is its
-/// turn. Nodes of removed racks are not renewed, because the remaining nodes would have to wait for
-/// them.
+/// The instruction for a node to discard its proof and copy a replica, if the node is behind and
+/// may be taken out now. Nodes of removed racks never get it, because the remaining nodes would
+/// have to wait for them.
 pub(crate) fn distrust(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> Option<Distrust> {
     if pass.ring.is_leaving(node) {
         return None;
     }
     let behind = pass.ring.sync.behind(&node.name)?;
-    // Do not renew while leader-based replication is being switched off: the node would discard log
-    // entries that it has acknowledged, and might never get them back.
+    // Start no full resync while leader-based replication is being switched off. The node would
+    // discard log entries that it has acknowledged, and might never get them back.
     if behind.other_base && !write_order::is_wanted(pass.cluster, pass.ring) {
         return None;
     }
     verdict(pass, node).ok()?;
     let is_counted = !pass.ring.sync.is_ordered(&node.name) && behind.lacks > 0;
-    // After a crash, a node's write numbers are only approximate. The safety check ignores such
-    // numbers, but the node still compares them with its donor's. So count the writes to be dropped
-    // from the raw numbers.
+    // After a crash, a node knows only approximately which writes it has. The safety check then
+    // ignores that list, but the node itself still compares it with its donor's. So count the
+    // writes that the node may drop from the lists as reported.
     let drops = if node.is_approximate() {
         let reference = pass.ring.all().find(|it| it.name == behind.reference);
         let theirs = reference.and_then(|it| it.engine()?.received.as_ref());
@@ -134,8 +136,8 @@ pub(crate) fn distrust(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) ->
     })
 }
 
-/// Whether a node that is behind may be renewed now. Among the racks that can be spared, the first
-/// by name goes first, with at most `maxParallel` nodes at once.
+/// Whether a node that is behind may start its full resync now. Racks take turns in the order of
+/// their names, among those that can be spared. At most `maxParallel` nodes resync at once.
 fn verdict(pass: &Pass<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
     may_renew(pass, node)?;
     let place = |node: &Node<'_>| (node.rack.name.clone(), node.ordinal);
@@ -155,8 +157,8 @@ fn verdict(pass: &Pass<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
         .iter()
         .filter(|other| other.name != node.name)
         .partition(|other| other.rack.name == node.rack.name);
-    // A rack that is being renewed finishes first. If delayed documents have started renewals in
-    // two racks, the first by name wins.
+    // Let a rack whose resync has begun finish first. If delayed instructions have started resyncs
+    // in two racks, the first rack by name continues.
     let has_order = node.is_to_renew();
     let rivals = |other: &&Node<'_>| match (has_order, other.is_to_renew()) {
         (true, false) => false,
@@ -182,8 +184,9 @@ fn may_renew(pass: &Pass<'_>, node: &Node<'_>) -> safety::Verdict {
     safety::may_renew(pass.cluster, pass.ring, node, pass.now)
 }
 
-/// Records the writes that a renewal loses, and emits its Event. Call this directly after planning
-/// the node's document, because an Event belongs to the action before it.
+/// Records the writes that a node's full resync discards, and emits an Event about the resync. Call
+/// this directly after planning the node's new configuration, because an Event is tied to the
+/// action before it.
 pub(crate) fn tell(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
     step.give_up_by_order(pass, node, may_renew(pass, node).unwrap_or_default());
     let behind = pass.ring.sync.behind(&node.name);
@@ -224,8 +227,8 @@ mod tests {
     use crate::observed::Seen;
     use crate::plan::{Plan, StepName};
 
-    /// A settled ring in which each node has all writes of one coordinator, except the ranges in
-    /// `missing`.
+    /// A ring in a steady state, in which each node has received all writes from one sender, except
+    /// the ranges of write numbers in `missing`.
     fn world(racks: usize, nodes: u32, missing: &[(&str, (u64, u64))]) -> FakeCluster {
         let mut world = FakeCluster::settled(racks, nodes);
         for (name, life) in &mut world.lives {
@@ -277,7 +280,7 @@ mod tests {
 
     #[test]
     fn a_node_keeps_its_turn_until_it_drops_the_renewal_order() {
-        // The node of rack b has been told to renew and is looking for a donor. Then the node of
+        // The node of rack b has been told to resync and is looking for a donor. Then the node of
         // rack a falls behind.
         let mut world = world(3, 1, &[("ring-a-0", (1, 2)), ("ring-b-0", (3, 4))]);
         world.edit(|spec| spec.consistency = ConsistencySpec::default());
@@ -391,7 +394,7 @@ mod tests {
     fn nobody_leaves_while_a_partition_lasts() {
         let mut world = world(3, 1, &[("ring-b-0", (4, 7))]);
         assert_eq!(distrusted(&world.plan()), ["ring-b-0"]);
-        // The writes that rack a coordinates reach b and not c.
+        // The writes that clients send through rack a reach rack b, but not rack c.
         let incarnation = format!("{}-engine", world.pod_uid("ring-a-0"));
         for (name, last, closed_seconds) in [("ring-b-0", 9, None), ("ring-c-0", 2, Some(8))] {
             let life = world.lives.get_mut(name).expect("it lives");
@@ -470,8 +473,8 @@ mod tests {
         desired.filter(|desired| desired.compare.is_some()).count()
     }
 
-    /// Runs passes until all nodes are in sync. Returns the renewed nodes, and whether a loss was
-    /// reported.
+    /// Reconciles until all nodes are in sync. Returns the nodes that were told to resync, and
+    /// whether lost writes were reported.
     fn renewed(world: &mut FakeCluster) -> (Vec<String>, bool) {
         let (mut order, mut dropped) = (Vec::new(), false);
         for _ in 0..20 {

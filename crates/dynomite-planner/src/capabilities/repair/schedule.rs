@@ -8,8 +8,8 @@
 //! A round is one comparison of one token. The round numbers come from the nodes' reports, so a
 //! restarted operator continues the current round.
 //!
-//! If the safety check finds that renewing a node or removing a rack would lose writes that a
-//! majority had, the token is compared first.
+//! If a node's full resync (a *renewal*) or the removal of a rack would lose writes that a majority
+//! had, the token is compared first.
 //!
 //! ```text
 //!  writes at risk --its voters are ready--> ordered --ended well, nothing missed since--> the step goes on
@@ -34,21 +34,22 @@ const SETTLE_DELAY: SignedDuration = SignedDuration::from_secs(60);
 /// The backoff before an interrupted comparison is retried.
 pub(super) const INTERRUPTED_ROUND_BACKOFF: SignedDuration = SignedDuration::from_mins(5);
 
-/// The first backoff before a failed comparison is retried, when a renewal or removal waits for it.
-/// It triples with each failed attempt.
+/// The first backoff before a failed comparison is retried, if a node's resync or a rack's removal
+/// waits for that comparison. It triples with each failed attempt.
 const URGENT_ROUND_BACKOFF: SignedDuration = SignedDuration::from_secs(3);
 
-/// Reasons for which a round ends early because the ring is changing. They do not count as
-/// failures: the round is retried, and other steps report the cause.
+/// Reasons for which a comparison ends early because the ring is changing. They do not count as
+/// failures: the comparison is retried, and the cause is reported elsewhere.
 const PASSING: [&str; 3] = [comparisons::WITHDRAWN, "ReplicaAway", "StoreAway"];
 
-/// The replicas of a token that can be compared, in the order of precedence of their values. The
-/// first replica leads the comparison.
+/// The replicas of a token that can be compared. An earlier replica's values take precedence over
+/// those of a later one, and the first replica leads the comparison.
 pub(super) struct Replicas<'r, 'a> {
     pub(crate) token: Token,
     pub(crate) nodes: Vec<&'r Node<'a>>,
     pub(super) said: Vec<&'r CompareReport>,
-    /// A digest of the missed writes, if they are the reason for the comparison.
+    /// If the comparison is needed because replicas have missed writes, a hash that identifies
+    /// those writes.
     gaps: Option<&'r str>,
 }
 
@@ -68,7 +69,7 @@ pub(crate) fn next(
     choose(cluster, &all, now)
 }
 
-/// The running round, or else the round that is due first.
+/// Chooses the comparison that is already running, or else the one that is due first.
 pub(super) fn choose(
     cluster: &Cluster,
     all: &[Replicas<'_, '_>],
@@ -93,7 +94,8 @@ pub(super) fn choose(
         .iter()
         .filter_map(|said| Some(said.last.as_ref()?.round));
     let after = led.max().unwrap_or(0).saturating_add(1);
-    // Continue a round that only some nodes have received.
+    // If only some nodes have been told to start a comparison, reuse its number, so that the others
+    // join it.
     let ordered = of.said.iter().filter_map(|said| said.ordered);
     of.round(ordered.fold(after, u64::max))
 }
@@ -108,8 +110,8 @@ fn is_quiet(cluster: &Cluster, underway: &Underway<'_>, ring: &Ring<'_>) -> bool
         && ring.leaving.is_empty()
         && ring.rescale.is_swept()
         && ring.nodes.iter().all(Node::ready)
-        // While the home datacenter is unreachable, the replicas stop at different log entries, and
-        // no repair can be written.
+        // Do not compare while the home datacenter is unreachable. The replicas then stop at
+        // different log entries, and no differing key can be repaired.
         && ring.nodes.iter().all(|it| !it.follows_home() || it.reaches_home())
         && sync.all_behind().next().is_none()
         && sync.all_cut_off().next().is_none()
@@ -117,7 +119,8 @@ fn is_quiet(cluster: &Cluster, underway: &Underway<'_>, ring: &Ring<'_>) -> bool
         && underway.restore_at_nodes().is_none()
 }
 
-/// These replicas of a token, if all of them support comparisons.
+/// Collects these replicas of a token for a comparison. `None` unless all of them support
+/// comparisons.
 fn replicas<'r, 'a>(
     token: Token,
     nodes: impl Iterator<Item = &'r Node<'a>>,
@@ -136,7 +139,7 @@ fn replicas<'r, 'a>(
 }
 
 impl Replicas<'_, '_> {
-    /// The round that the leading replica was told to run and has not finished.
+    /// The number of the comparison that the leading replica was told to run and has not finished.
     fn under_way(&self) -> Option<u64> {
         let leader = self.said.first()?;
         let ordered = leader.ordered?;
@@ -161,9 +164,10 @@ impl Replicas<'_, '_> {
         self.said.first()?.last.as_ref()
     }
 
-    /// The basis of a round: a digest of the replicas' pods, processes and proofs, which changes
-    /// when any of them restarts. For a round before a renewal, it identifies the missed writes and
-    /// the attempt instead.
+    /// A fingerprint of the state that a comparison applies to. Normally it is a hash of the
+    /// replicas' pods, processes and proofs, so it changes when any of them restarts. For a
+    /// comparison that must precede a resync, it identifies the missed writes and the attempt
+    /// instead.
     fn basis(&self) -> String {
         if let Some(gaps) = self.gaps {
             return comparisons::next_basis(gaps, self.last());
@@ -228,7 +232,8 @@ impl Replicas<'_, '_> {
             && underway.restore_at_nodes().is_none()
     }
 
-    /// When a round before a renewal is due: at once, or after a backoff if the last round failed.
+    /// When a comparison that must precede a resync is due: at once, or after a backoff if the last
+    /// one failed.
     fn due_before_renewal(&self, interval: SignedDuration) -> Timestamp {
         let Some(last) = self
             .last()
@@ -253,8 +258,8 @@ pub(super) fn after(at: Timestamp, delay: SignedDuration) -> Timestamp {
     at.checked_add(delay).unwrap_or(Timestamp::MAX)
 }
 
-/// The instruction to compare keys for a node's desired document, if the node takes part in the
-/// current round.
+/// The instruction to compare keys, which goes into a node's configuration if the node takes part
+/// in the current comparison.
 pub(crate) fn order(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -294,10 +299,10 @@ pub(crate) fn failed<'n>(node: &'n Node<'_>) -> Option<&'n str> {
     (!PASSING.contains(&broken.reason.as_str())).then_some(&broken.message)
 }
 
-/// Schedules the comparisons that the safety check requires before a renewal or the removal of a
-/// rack. Unlike a routine comparison, these cannot wait until the whole ring is in sync, because
-/// the nodes stay behind until the comparison has finished. So only the state of their own token
-/// counts.
+/// Schedules the comparisons that must precede a node's full resync or the removal of a rack.
+/// Unlike a routine comparison, these cannot wait until the whole ring is in sync, because the
+/// nodes stay behind until the comparison has finished. So each depends only on the state of its
+/// own token.
 fn before_renewal(
     cluster: &Cluster,
     underway: &Underway<'_>,

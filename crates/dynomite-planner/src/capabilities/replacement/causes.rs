@@ -1,6 +1,6 @@
-//! The causes of a replacement: a machine or volume that is lost for good, or the annotation
-//! `dynomite.io/replace`. A node that is merely unreachable is not replaced: after a while, an
-//! administrator is asked to decide.
+//! Finds out whether a node must be replaced: because its machine or volume is lost for good, or
+//! because of the annotation `dynomite.io/replace`. A node that is merely unreachable is not
+//! replaced. After a while, the operator asks an administrator to decide.
 
 use dynomite_api::annotations::ANNOTATION_REPLACE;
 use jiff::{SignedDuration, Timestamp};
@@ -15,12 +15,13 @@ use crate::safety::{self, Cause};
 use crate::turns::replacements;
 use crate::wait::Wait;
 
-/// How old a pod must be before its Kubernetes node counts as deleted when it is not listed,
-/// because the watches of pods and nodes may lag. Also how long a terminating pod may outlast its
-/// grace period.
+/// How old a pod must be before a missing Kubernetes node counts as deleted, because the watch of
+/// nodes may lag behind that of pods. The same time limits how long a terminating pod may outlast
+/// its grace period.
 pub(super) const HOST_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(60);
 
-/// How long a node may be unreachable before an administrator is asked.
+/// How long a node may be unreachable before the operator asks an administrator whether to replace
+/// it.
 pub(super) const UNREACHABLE_THRESHOLD: SignedDuration = SignedDuration::from_mins(5);
 
 /// The Kubernetes node that a pod ran on, if that node is deleted or out of service and the pod is
@@ -42,8 +43,8 @@ fn age(pod: &Pod, now: Timestamp) -> Option<SignedDuration> {
     Some(now.duration_since(created))
 }
 
-/// Whether a pod that is not scheduled waits for a claim that no controller will create, or
-/// whether a pod runs on a claim that is being deleted.
+/// Whether a pod has lost its volume claim. Either the claim is being deleted, or it is missing and
+/// the pod has stayed unscheduled for a while.
 fn claim_is_gone(pass: &Pass<'_>, node: &Node<'_>, pod: &Pod) -> bool {
     if !pass.cluster.has_volumes() {
         return false;

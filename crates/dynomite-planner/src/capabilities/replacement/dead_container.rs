@@ -1,8 +1,8 @@
 //! Replaces a pod if its store or engine has exited and the kubelet does not restart it.
 //!
-//! After its own restart, the kubelet of Kubernetes 1.35.0 to 1.35.3 restarts no container of a pod
-//! that has a sidecar with a startup probe. This step detects the symptom, and does not check the
-//! version.
+//! This works around a bug in Kubernetes 1.35.0 to 1.35.3. After the kubelet itself has restarted,
+//! it restarts no container of a pod that has a sidecar with a startup probe. This module detects
+//! the symptom, and does not check the version.
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::ContainerStatus;
@@ -22,7 +22,7 @@ const MAX_BACKOFF_SECONDS: i64 = 300;
 /// Extra time for a busy kubelet, in seconds.
 const KUBELET_MARGIN_SECONDS: i64 = 60;
 
-/// Deletes at most one pod with a dead container in each pass. The pod's volume is kept.
+/// Deletes at most one pod with a dead container per reconcile. The pod's volume is kept.
 pub(crate) fn revive(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     for node in pass.ring.all() {

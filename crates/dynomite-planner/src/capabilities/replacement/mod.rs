@@ -11,8 +11,8 @@
 //! the annotation, such a pod is force-deleted once its grace period has passed and it is
 //! unreachable.
 //!
-//! The claim is deleted first, and so records the decision. Kubernetes keeps it until its pod is
-//! gone, so a restarted operator finds a terminating claim and continues. The `StatefulSet`
+//! The volume claim is deleted before the pod. Kubernetes keeps the claim until its pod is gone, so
+//! a restarted operator finds a terminating claim and continues the replacement. The `StatefulSet`
 //! recreates both.
 
 mod causes;
@@ -41,8 +41,8 @@ impl Cause {
     }
 }
 
-/// Replaces at most one node in a pass. Nodes of removed racks are not replaced, but an
-/// administrator is still asked about them if they stay unreachable.
+/// Replaces at most one node per reconcile. Nodes of removed racks are not replaced, but the
+/// operator still asks an administrator about them if they stay unreachable.
 pub(crate) fn replace(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     let mut acted = pass.is_moving();
@@ -91,15 +91,16 @@ fn wait_for(pass: &Pass<'_>, node: &Node<'_>, cause: &Cause, refusal: LeaveRefus
     }
 }
 
-/// Whether waiting cannot resolve a refusal, so that only a forced replacement helps.
+/// Whether the safety check will refuse this replacement for ever, so that only a forced
+/// replacement helps.
 fn needs_force(pass: &Pass<'_>, node: &Node<'_>, refusal: &LeaveRefusal) -> bool {
     let is_given_up = |node: &Node<'_>| {
         !node.ready() && matches!(cause(pass, node), Some(Cause::Asked { forced: false }))
     };
     match refusal {
         LeaveRefusal::OnlyCopy => !replica_may_return(pass, node),
-        // Two replicas that are both down and both annotated for replacement would wait for each
-        // other for ever.
+        // Offer force if two replicas are both down and both annotated for replacement, because
+        // they would wait for each other for ever.
         LeaveRefusal::OtherNodeDown { other, .. } => {
             is_given_up(node) && pass.ring.node(other).is_some_and(is_given_up)
         }
@@ -107,12 +108,13 @@ fn needs_force(pass: &Pass<'_>, node: &Node<'_>, refusal: &LeaveRefusal) -> bool
     }
 }
 
-/// Whether a serving pod is replaced without force.
+/// Whether this replacement takes down a pod that still serves, and is not forced.
 fn goes_for_another(node: &Node<'_>, cause: &Cause) -> bool {
     node.ready() && !matches!(cause, Cause::Asked { forced: true })
 }
 
-/// Whether the next pod can be created, and the disruption budgets allow the eviction.
+/// Whether the replacement pod could be created, and the `PodDisruptionBudgets` allow evicting the
+/// current pod.
 fn successor_and_budgets_allow(
     pass: &Pass<'_>,
     node: &Node<'_>,
@@ -124,8 +126,8 @@ fn successor_and_budgets_allow(
         && eviction::budgets_allow_attempt(pass, step, node)
 }
 
-/// The reason to report if a refusal will clear by itself. The message for such a refusal suggests
-/// no command that loses data.
+/// If the obstacle to a replacement will clear by itself, returns the reason to show in the status.
+/// The message then suggests no command that loses data.
 fn heals(pass: &Pass<'_>, refusal: &LeaveRefusal) -> Option<&'static str> {
     match refusal {
         LeaveRefusal::PeerWarmingUp { .. } => Some(reason::PEER_WARMING_UP),
@@ -159,7 +161,7 @@ fn pod_goes(pass: &Pass<'_>, node: &Node<'_>, cause: &Cause) -> Option<Action> {
 /// Whether a deleted pod should have terminated by now, and its sidecar is unreachable.
 fn hangs(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     let metadata = node.pod.map(|pod| &pod.metadata);
-    // `deletionTimestamp` is the end of the grace period.
+    // Count from `deletionTimestamp`, which is the end of the pod's grace period.
     let until = metadata.and_then(|metadata| metadata.deletion_timestamp.as_ref());
     let late = |until: &Time| pass.now.duration_since(until.0) >= HOST_GRACE_PERIOD;
     node.report.is_err() && until.is_some_and(late)
@@ -208,7 +210,7 @@ mod tests {
         "Event NodeReplaced",
     ];
 
-    /// A settled ring with each pod on its own Kubernetes node.
+    /// A ring in a steady state, with each pod on its own Kubernetes node.
     fn placed(racks: usize, memory: bool) -> FakeCluster {
         let mut resource = resource(racks, 1);
         if memory {

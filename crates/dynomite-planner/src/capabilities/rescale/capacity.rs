@@ -1,8 +1,8 @@
 //! Estimates whether the data will fit into the nodes' memory and volumes after a rescale.
 //!
-//! The estimate assumes that the data of a group (the replicas of one token) is spread evenly over
-//! its range, and that the keys of all databases have the same mean size. If that is wrong and a
-//! receiving node fills up, the move is abandoned.
+//! The estimate assumes that the data of a *group* (the replicas of one token) is spread evenly
+//! over its key range, and that the keys of all databases have the same mean size. If that is wrong
+//! and a receiving node fills up, the migration of that key range is abandoned.
 
 use std::collections::BTreeMap;
 
@@ -55,11 +55,12 @@ pub(super) fn obstacle(pass: &Pass<'_>, present: &Owners, goal: &Owners) -> Opti
         .iter()
         .filter(|id| ring.rescale.owns_keys(**id));
     let used: BTreeMap<_, _> = groups.map(|id| (Token(id.0), used(*id))).collect();
-    // Check the state after every move, because a group may hold more in between than at the end.
+    // Check the state after each key range has moved, because a node may hold more data midway than
+    // at the end.
     let data = route(present, goal)
         .map(|it| largest_share(present, &it, &used))
         .max()?;
-    // Allow the rescale if no group gets fuller than the fullest is now. Otherwise a full ring
+    // Allow the rescale if no node gets fuller than the fullest node is now. Otherwise a full ring
     // could never grow.
     if used.values().any(|it| it.all >= data) {
         return None;
@@ -111,8 +112,8 @@ pub(super) fn obstacle(pass: &Pass<'_>, present: &Owners, goal: &Owners) -> Opti
     })
 }
 
-/// How many bytes the fullest group would hold with the owners `later`, given the bytes that each
-/// group has now.
+/// How many bytes the fullest shard would hold if the key ranges were assigned as in `later`.
+/// `used` gives the bytes that each shard holds now.
 fn largest_share(present: &Owners, later: &Owners, used: &BTreeMap<Token, Usage>) -> u64 {
     let widths: BTreeMap<_, _> = cut(present, present)
         .iter()

@@ -1,5 +1,5 @@
-//! The rescale step: decides the next version of the token record, which stores the rescale's
-//! progress, or reports what it waits for.
+//! Advances a rescale by one decision, or reports what it waits for. The progress is saved as a
+//! [`Record`] in the ConfigMap that also holds the nodes' tokens.
 
 use std::collections::BTreeSet;
 
@@ -19,8 +19,8 @@ use crate::ring::rescale::{Change, Groups, Record, pieces};
 use crate::wait::Notice;
 use crate::{objects, reason};
 
-/// The outcome of a decision: an optional Event about it, or the reason why nothing can be decided
-/// yet.
+/// The outcome of a decision in a rescale. `Ok` may carry an Event to emit, and `Err` says why
+/// nothing can be decided yet.
 pub(super) type Decided = Result<Option<Action>, Notice>;
 
 pub(crate) fn rescale(pass: &Pass<'_>) -> Step {
@@ -61,8 +61,8 @@ pub(crate) fn rescale(pass: &Pass<'_>) -> Step {
     step
 }
 
-/// The initial record for a ring's first rescale. It is written only once the checks have accepted
-/// the new size.
+/// The initial saved state for a ring's first rescale. It is written only once the checks have
+/// accepted the new size.
 fn first_record(pass: &Pass<'_>) -> Option<Record> {
     let ids = &pass.ring.tokens.by_ordinal;
     let is_due = ids.len() != pass.cluster.tokens.len()
@@ -107,7 +107,7 @@ fn decide(pass: &Pass<'_>, record: &mut Record, step: &mut Step) -> Decided {
     {
         return Ok(Some(event));
     }
-    // When the spec goes back to the old size, remove the new groups without waiting for the sweep
+    // When the spec goes back to the old size, remove the new nodes without waiting for the sweep
     // (the deletion of keys that nodes do not own). New pods that cannot start would block the
     // sweep for ever.
     if goal.is_some() && !is_paused(pass) && removal::is_due(pass, record) {
@@ -140,8 +140,8 @@ pub(super) fn is_paused(pass: &Pass<'_>) -> bool {
         .is_some_and(|it| it.paused)
 }
 
-/// Records the goal (the final owners of the ranges) for the size in the spec, unless the checks
-/// refuse it.
+/// Chooses and records which shard will own which key range at the size in the spec, unless the
+/// checks refuse that size.
 fn choose_goal(pass: &Pass<'_>, record: &mut Record, step: &mut Step) -> Option<Action> {
     let start = record.owners().clone();
     let goal = goal::of_spec(pass.cluster, &start, &record.groups)?;
@@ -168,13 +168,14 @@ fn choose_goal(pass: &Pass<'_>, record: &mut Record, step: &mut Step) -> Option<
     Some(Action::normal(reason::RESCALE_STARTED, message))
 }
 
-/// Adds the new groups, begins the next move, or completes the rescale.
+/// Takes the next step towards the final assignment of key ranges (`goal`): adds the new nodes,
+/// begins to migrate the next range, or completes the rescale.
 fn approach(pass: &Pass<'_>, record: &mut Record, goal: &Owners) -> Decided {
     let new = record.groups.missing(goal);
     if !new.is_empty() {
         no_foreign_claim(pass)?;
-        // All engines need the ring map first. Without it, an engine would mistake the id of a new
-        // group for a token that ends a range.
+        // Wait until all engines have the ring map (which shard owns which keys). An engine without
+        // it would treat a new shard's id as a token, and route keys to the empty shard.
         have_map(pass.ring.all(), &record.desired.map)?;
         has_turn(pass, record)?;
         record.change_groups(|groups| groups.ids.extend(new));
@@ -192,8 +193,9 @@ fn approach(pass: &Pass<'_>, record: &mut Record, goal: &Owners) -> Decided {
     Ok(Some(Action::normal(reason::RESCALE_COMPLETED, message)))
 }
 
-/// Between rescales: clears a finished sweep task, or requests another sweep if a node has loaded
-/// old files, which may contain keys that have moved away.
+/// Handles the time between rescales. If a node has restarted from old files, it may have keys that
+/// have moved away, so this requests another *sweep* to delete them. It also clears the task of a
+/// finished sweep.
 fn rest(pass: &Pass<'_>, record: &mut Record) {
     let may_sweep = pass.cluster.spec.consistency.order != Some(WriteOrder::Classical)
         && pass.ring.all().all(Node::ready)

@@ -1,4 +1,4 @@
-//! The checks before a rescale begins. A refusal leaves the ring as it is.
+//! Checks whether a rescale may begin. If a check fails, the ring stays as it is.
 //!
 //! ```text
 //! can this ring move keys? -> do all nodes answer? -> consent -> memory, volumes -> quota, placement
@@ -28,7 +28,8 @@ use crate::{objects, reason};
 const DRY_RUN_TTL: SignedDuration = SignedDuration::from_secs(30);
 const BY_BACKUP: &str = "stop the writes, take a backup, and start a ring of the new size from it";
 
-/// Whether the rescale to `goal` may begin. If not, the step reports why.
+/// Whether the rescale to the assignment of key ranges in `goal` may begin. If not, the reason is
+/// added to `step`.
 pub(super) fn allows(pass: &Pass<'_>, present: &Owners, goal: &Owners, step: &mut Step) -> bool {
     let nodes = goal.list().len();
     let notice = unsupported(pass)
@@ -49,7 +50,7 @@ pub(super) fn allows(pass: &Pass<'_>, present: &Owners, goal: &Owners, step: &mu
 }
 
 /// Reports whether the ring could grow to the size in its annotation, without changing anything.
-/// Linked rings must know that before they are unlinked for the rescale.
+/// Rings in linked datacenters are unlinked for a rescale, so the answer is needed beforehand.
 pub(super) fn rehearse(pass: &Pass<'_>, step: &mut Step) {
     let present = pass.ring.tokens.by_ordinal.len();
     let asked = pass.cluster.size_to_check.map(usize::from);
@@ -137,8 +138,8 @@ fn unsupported(pass: &Pass<'_>) -> Option<Obstacle> {
     })
 }
 
-/// Refuses a shrink that would remove the group with databases 1 to 15. In a ring that has followed
-/// a home datacenter, that is the home's first group, which may have any ordinal here.
+/// Refuses a shrink that would remove the nodes that hold databases 1 to 15. Those nodes may have
+/// any ordinal in a ring that has followed a home datacenter, because the home chose them.
 fn loss_of_first_group(pass: &Pass<'_>, goal: &Owners) -> Option<Obstacle> {
     let group = pass.ring.databases.chosen_group()?;
     let ordinal = pass.ring.replicas(group).next()?.ordinal;
@@ -153,8 +154,8 @@ fn loss_of_first_group(pass: &Pass<'_>, goal: &Owners) -> Option<Obstacle> {
     })
 }
 
-/// Waits until every node that owns keys serves. Nodes without keys are ignored, so that a ring
-/// whose new pods never start can return to its old size.
+/// Delays the checks until every node that owns keys serves. Nodes without keys are ignored, so
+/// that a ring whose new pods never start can return to its old size.
 fn unknown_node(pass: &Pass<'_>, nodes: usize) -> Option<Notice> {
     let node = pass.ring.nodes.iter().find(|node| {
         let is_known = node.proven() && node.engine().is_some() && node.store().is_some();
@@ -182,7 +183,8 @@ fn request_for_consent(pass: &Pass<'_>, present: usize, nodes: usize) -> Option<
     let separable = || pass.ring.all().filter_map(facts).map(|it| &it.separable);
     let count = match separable().map(|it| it.count).fold(0, u64::saturating_add) {
         count @ ..100 => count.to_string(),
-        // An exact count would rewrite the status in every pass.
+        // Round a large count down, because an exact count would rewrite the status in every
+        // reconcile.
         count => format!("at least {}", count - count % 10_u64.pow(count.ilog10())),
     };
     let rule = match &pass.ring.tokens.hash_tag {
@@ -200,7 +202,8 @@ fn request_for_consent(pass: &Pass<'_>, present: usize, nodes: usize) -> Option<
             hint_at_keys(pass.cluster)
         )
     });
-    // Released versions of the kubectl plugin split the message at "To go on".
+    // Keep the words "To go on", because released versions of the kubectl plugin split the message
+    // there.
     let remedy = format!(
         r#"To go on, run `kubectl patch dyn {} --namespace {} --type merge -p '{{"spec":{{"rescale":{{"allowSeparateKeys":true}}}}}}'`.{}"#,
         id.name,

@@ -8,9 +8,9 @@ use crate::ring::{Node, Ring};
 use crate::spec::DeclaredRack;
 use crate::wait::Notice;
 
-/// Whether a rack may get the engine image of the spec. In such a ring, it must be the sidecar's
-/// own image or one that the ring already runs, unless an administrator skips the checks. If not,
-/// the step reports why.
+/// Whether a rack may get the engine image from the spec. If an old engine would harm this ring,
+/// the image must be the sidecar's own image or one that the ring already runs. An administrator
+/// can skip that check. A refusal is reported in `step`.
 pub(crate) fn accepts_engine(pass: &Pass<'_>, rack: &DeclaredRack, step: &mut Step) -> bool {
     let cluster = pass.cluster;
     let Some(risk) = risk_of_outdated_engine(pass.ring).filter(|_| !cluster.skips_checks()) else {

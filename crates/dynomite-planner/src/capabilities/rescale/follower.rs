@@ -1,5 +1,6 @@
-//! Rescales a ring that follows a home datacenter. It moves no keys itself: it adopts the home's
-//! ring map, and its groups get their keys from the home.
+//! Rescales a ring that follows a home datacenter. Such a ring moves no keys itself. It adopts the
+//! home's *ring map*, which says which *group* (the replicas of one shard) owns which keys. Its
+//! groups then get their keys from the home.
 //!
 //! ```text
 //! goal -> groups that the home lacks leave -> new groups copy the home -> the home's map -> all groups get links
@@ -23,8 +24,8 @@ use crate::ring::rescale::{Change, Record};
 use crate::wait::Notice;
 
 pub(super) fn decide(pass: &Pass<'_>, record: &mut Record, step: &mut Step) -> Decided {
-    // A following ring runs no sweep of its own. The home's leaders delete the moved keys, and
-    // those deletions arrive through replication.
+    // Count the cleanup of moved keys as done once this ring has caught up with the home. The
+    // home's leaders delete those keys, and the deletions arrive through replication.
     if record.swept_at.is_none() && placement::has_caught_up(pass.cluster, pass.ring) {
         record.swept_at = Some(pass.now);
     }
@@ -55,8 +56,9 @@ pub(super) fn decide(pass: &Pass<'_>, record: &mut Record, step: &mut Step) -> D
     }
 }
 
-/// Waits until the home confirms the ring map, because a rebuilt record does not show whether the
-/// ring was in the middle of adopting another map.
+/// After the rescale's saved state was rebuilt, waits until the home confirms which shard owns
+/// which keys. The rebuilt state does not show whether the ring was in the middle of adopting
+/// another assignment.
 fn confirm_rebuilt(pass: &Pass<'_>, record: &mut Record) -> Decided {
     if pass.ring.home.owners() != Some(record.owners()) {
         return Err(until(
@@ -111,8 +113,8 @@ fn approach(pass: &Pass<'_>, record: &mut Record, goal: Owners) -> Decided {
     )))
 }
 
-/// Waits while local writes have not reached the home. That happens only if the home removed this
-/// ring before this ring was detached from it.
+/// Waits while writes that this datacenter has acknowledged have not reached the home. That happens
+/// only if the home removed this ring before this ring was detached from it.
 fn no_pending_writes(pass: &Pass<'_>) -> Result<(), Notice> {
     let command = journals::missing_consent(pass.cluster)
         .filter(|_| journals::has_pending(pass.cluster, pass.ring));
@@ -128,8 +130,9 @@ fn no_pending_writes(pass: &Pass<'_>) -> Result<(), Notice> {
     }
 }
 
-/// Removes all groups after the first `kept`: first takes their ranges away, then retires them. A
-/// node cannot change its group, so its pod and volume have to be replaced.
+/// Removes all shards after the first `kept`: first takes their key ranges away, then marks their
+/// nodes for deletion. A node cannot switch to another shard, so its pod and volume have to be
+/// replaced.
 fn drop_groups(pass: &Pass<'_>, record: &mut Record, kept: usize) -> Decided {
     let mut owners = record.owners().list().to_vec();
     owners.retain(|it| record.groups.ids[..kept].contains(&Token(it.group.0)));
@@ -143,8 +146,8 @@ fn drop_groups(pass: &Pass<'_>, record: &mut Record, kept: usize) -> Decided {
     Ok(None)
 }
 
-/// Asks for separate consent before volumes with keys are deleted. The usual consent to a join is
-/// not enough, because it promises that nodes keep their old files.
+/// Asks an administrator for separate consent before volumes with keys are deleted. The usual
+/// consent to joining a home is not enough, because it promises that nodes keep their old files.
 fn may_erase(pass: &Pass<'_>, kept: usize) -> Result<(), Notice> {
     let cluster = pass.cluster;
     let consent = format!("erase-own-keys-{}", cluster.id.uid);

@@ -1,5 +1,5 @@
-//! Chooses the goal of a rescale: which group owns which range at the end. The ranges are even, and
-//! placed so that little data moves.
+//! Chooses the *goal* of a rescale: which *group* (the replicas of one shard) owns which key range
+//! at the end. The ranges have equal sizes, and are placed so that little data moves.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,13 +12,13 @@ use crate::ring::rescale::Groups;
 use crate::ring::rescale::pieces::{self, RING};
 use crate::spec::Cluster;
 
-/// Tokens that are closer together than this many hash values differ only by rounding. That is not
-/// worth a move.
+/// Tokens that are closer together than this many hash values differ only by rounding. No keys are
+/// migrated for such a difference.
 const ROUNDING: u32 = 1 << 12;
 /// How many rotations of the evenly spaced tokens around the hash ring are compared.
 const ROTATIONS: usize = 16;
 
-/// The goal for the size and the tokens in the spec.
+/// The final assignment of key ranges for the size and the tokens in the spec.
 pub(super) fn of_spec(cluster: &Cluster, present: &Owners, groups: &Groups) -> Option<Owners> {
     let ids: Vec<Token> = groups.ids.iter().map(|id| Token(id.0)).collect();
     if cluster.tokens_given {
@@ -37,8 +37,9 @@ fn declared(cluster: &Cluster) -> BTreeSet<Token> {
     cluster.tokens.iter().map(|it| Token(it.0)).collect()
 }
 
-/// Evenly spaced tokens, in the rotation that needs the least peak memory during the rescale. Ties
-/// go to the rotation that moves the least data.
+/// Assigns evenly spaced tokens. Of their possible rotations around the hash ring, it picks the one
+/// that needs the least peak memory during the rescale. Ties go to the rotation that moves the
+/// least data.
 fn even(present: &Owners, ids: &[Token], size: usize) -> Option<Owners> {
     let anchors = present
         .list()
@@ -56,7 +57,8 @@ fn even(present: &Owners, ids: &[Token], size: usize) -> Option<Owners> {
     })
 }
 
-/// The present owners, and the owners after each move.
+/// The assignments of key ranges on the way to `goal`: the present one, and the one after each
+/// range has moved.
 pub(super) fn route(present: &Owners, goal: &Owners) -> impl Iterator<Item = Owners> {
     successors(Some(present.clone()), |it| pieces::next(it, goal))
 }
@@ -78,12 +80,11 @@ fn even_tokens(present: &Owners, anchor: Token, size: usize) -> BTreeSet<Token> 
     offsets.map(token).collect()
 }
 
-/// Assigns each token to a group, preferably to the remaining group that already has most of its
-/// range.
+/// Assigns each token to a group (the replicas of one shard). It prefers the existing group that
+/// already has most of the token's key range.
 ///
-/// If a remaining group gets no token in this way, its present range lies entirely within the new
-/// ranges of groups that did. Those groups take over all its keys, after which it can take a range
-/// anywhere. So a next move always exists.
+/// This cannot deadlock the rescale. If a group stays but is not preferred for any token, the
+/// preferred groups take over all its keys. Once it is empty, it can take any range.
 fn assign(present: &Owners, ids: &[Token], tokens: &BTreeSet<Token>) -> Option<Owners> {
     let mut free: Vec<Token> = ids.iter().copied().take(tokens.len()).collect();
     let mut overlaps = pieces::cut(present, &Owners::of_ids(tokens.iter().copied()).ok()?);
@@ -125,8 +126,8 @@ mod tests {
         (Owners::of_ids(ids.clone()).unwrap(), ids)
     }
 
-    /// Returns the route after checking it: it must reach the goal by single moves, and move no
-    /// hash twice.
+    /// Returns the steps from `present` to `goal`. Checks that each step moves one key range, that
+    /// the last step reaches the goal, and that no key moves twice.
     fn checked_route(present: &Owners, goal: &Owners) -> Vec<Owners> {
         let route: Vec<Owners> = route(present, goal).collect();
         assert_eq!(distance(route.last().unwrap(), goal), (0, 0));

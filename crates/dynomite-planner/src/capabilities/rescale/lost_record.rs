@@ -1,9 +1,9 @@
-//! Rebuilds the lost or outdated token record of a rescaled ring, from the desired states that its
-//! nodes have saved.
+//! Rebuilds the *token record*, the ConfigMap that says who owns which keys, if a rescaled ring has
+//! lost it or has an outdated one. The source is the configuration that the nodes have saved.
 //!
-//! A range changes its owner only after every node has the handover task. So every node has saved
-//! either the current owners, or the handover that led to them. In the second case, the engines
-//! work out that handover's outcome again.
+//! A key range changes its owner only after every node has been told to hand it over. So every node
+//! has saved either the current owners, or the instruction for the handover that led to them. In
+//! the second case, the engines work out that handover's outcome again.
 
 use dynomite_protocol::ring_map::RingMap;
 
@@ -15,8 +15,8 @@ use crate::ring::rescale::{Change, Groups, Record, latest_saved, saved};
 use crate::spec::Cluster;
 use crate::wait::Notice;
 
-/// Rebuilds an outdated record, and stops the pass until then. If the record only looked outdated
-/// because of a stale read, the API server rejects the write.
+/// Rebuilds an outdated token record, and stops the rest of the reconcile until that is done. If
+/// the record only looked outdated because of a stale read, the API server rejects the write.
 pub(crate) fn rebuild(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     if !pass.ring.rescale.is_outdated() {
@@ -51,8 +51,9 @@ fn from_nodes(pass: &Pass<'_>) -> Result<Record, Notice> {
         .groups
         .clone()
         .unwrap_or_else(|| Groups::first(&ring.tokens.by_ordinal));
-    // Wait for a majority of nodes. A single node's map may be old: its volume may come from a
-    // snapshot, or its rack may have been down for many moves.
+    // Wait until a majority of nodes have reported their ring map (who owns which keys). A single
+    // node's map may be old: its volume may come from a snapshot, or its rack may have been down
+    // during the rescale.
     let is_known_by_most = 2 * ring.all().filter_map(saved).count() > ring.all().count();
     if let Some(node) = ring
         .all()
@@ -66,8 +67,8 @@ fn from_nodes(pass: &Pass<'_>) -> Result<Record, Notice> {
         return Err(Notice::waits(reason::RING_MAP_UNKNOWN, message));
     }
     let Some(desired) = latest_saved(ring.all()) else {
-        // No node has saved a map. The initial map is safe only if no key has moved yet, or if the
-        // ring has no persistence and so no key is left.
+        // No node has saved a ring map. Fall back to the initial map only if no key has moved yet,
+        // or if the ring has no persistence and so no key is left.
         let is_harmless =
             !cluster.persistent() || groups.epoch == 0 && ring.all().all(Node::proven);
         let owners = groups
@@ -89,8 +90,8 @@ fn from_nodes(pass: &Pass<'_>) -> Result<Record, Notice> {
             record.desired = desired.clone();
             Ok(record)
         }
-        // The groups are one epoch ahead of the saved map. Adding or removing groups starts an
-        // epoch without changing the owners, so the saved owners still apply.
+        // The list of shards is one version (epoch) ahead of the saved ring map. Keep the saved
+        // owners, because adding or removing shards raises the version without moving keys.
         1 => Ok(Record::new(groups, desired.map.abandoned())),
         _ => Err(unknown_map(cluster)),
     }

@@ -10,9 +10,9 @@
 //!   -> sweep -> copy -> hand over -> sweep -> ... -> emptied groups leave -> last sweep
 //! ```
 //!
-//! Each decision is one compare-and-set write of the token record. Pods and desired documents are
-//! derived from the record in a later pass, so a decision based on a stale read has no effect.
-//! `docs/internals/rescale.md` describes the engines' part.
+//! Each decision is one compare-and-set write of the *token record*, a ConfigMap. Pods and the
+//! nodes' configuration are derived from that record in a later reconcile, so a decision based on a
+//! stale read has no effect. `docs/internals/rescale.md` describes the engines' part.
 //!
 //! | part | files |
 //! |---|---|

@@ -1,5 +1,6 @@
-//! Moves one range of keys from one group to another. A move takes place within one epoch (version)
-//! of the ring map.
+//! Runs one *move* of a rescale: the migration of one key range from one *group* (the replicas of a
+//! shard) to another. The *ring map* says which group owns which range, and a move takes place
+//! within one version (epoch) of that map.
 //!
 //! ```text
 //! all nodes have the map -> Sweep -> Copy -> HandOver -> the engines report the next map
@@ -23,8 +24,8 @@ use crate::ring::rescale::{Record, Setback};
 use crate::ring::{Node, Ring};
 use crate::wait::Notice;
 
-/// Requests this epoch's sweep, in which each group deletes the keys that it does not own. Succeeds
-/// once every group has finished.
+/// Requests a *sweep*, in which each group deletes the keys that it does not own under the current
+/// ring map. Succeeds once every group has finished.
 pub(super) fn sweep(ring: &Ring<'_>, record: &mut Record) -> Result<(), Notice> {
     if record.desired.task.is_none() {
         have_map(ring.all(), &record.desired.map)?;
@@ -42,7 +43,8 @@ fn await_sweep() -> Notice {
     until("each leader has deleted the keys that its nodes do not own")
 }
 
-/// The election term of a group's latest leader, once that leader has finished its sweep.
+/// The Raft term of a shard's latest leader, once that leader has deleted the keys that the shard
+/// does not own.
 fn swept_term(ring: &Ring<'_>, map: &RingMap, id: Token) -> Result<Term, Notice> {
     let leader = ring
         .holders(id)
@@ -57,8 +59,8 @@ fn swept_term(ring: &Ring<'_>, map: &RingMap, id: Token) -> Result<Term, Notice>
 pub(super) fn begin(pass: &Pass<'_>, record: &mut Record, owners: Owners) -> Decided {
     let setback = record.setback.as_ref();
     if let Some(notice) = setback.and_then(|it| it.backoff(pass.cluster, pass.now)) {
-        // If the store image is being changed, report that instead of the backoff: mixed store
-        // versions may be why the move failed.
+        // If the store image is being changed, report that instead of the backoff. Mixed store
+        // versions may be why the last key migration failed.
         no_store_roll(pass)?;
         return Err(notice);
     }
@@ -77,8 +79,8 @@ pub(super) fn begin(pass: &Pass<'_>, record: &mut Record, owners: Owners) -> Dec
     Ok(None)
 }
 
-/// Monitors the copy of a range: abandons it if necessary, or requests the handover once it is
-/// complete.
+/// Monitors the copying of a key range to its new owner. Abandons the migration if necessary, or
+/// requests the handover of ownership once the copy is complete.
 pub(super) fn follow_copy(pass: &Pass<'_>, record: &mut Record, copy: Move) -> Decided {
     let ring = pass.ring;
     let leaders_stay = |(source, target): &(Token, Token)| {
@@ -124,8 +126,8 @@ pub(super) fn follow_copy(pass: &Pass<'_>, record: &mut Record, copy: Move) -> D
     Ok(None)
 }
 
-/// Whether the leader of `term` may still be in office. A leader that is merely unreachable keeps
-/// its copy running, until another leader is elected.
+/// Whether the leader of `term` may still lead the shard `id`. A leader that is merely unreachable
+/// counts, because it keeps copying keys until another leader is elected.
 fn may_still_lead(ring: &Ring<'_>, id: Token, term: Term) -> bool {
     let may_lead_unheard = |node: &Node<'_>| node.engine().is_none() && node.pod_ready();
     match ring.holders(id).filter_map(|node| facts(node)?.term).max() {
@@ -153,7 +155,8 @@ fn reason_to_yield(pass: &Pass<'_>, record: &Record) -> Option<&'static str> {
     }
 }
 
-/// The epoch of the move, once the source reports that the target has the range.
+/// Once the sending shard reports that it has copied the whole key range, returns the ring map's
+/// epoch (its version number), which identifies this migration.
 fn copied_epoch(ring: &Ring<'_>) -> Option<u64> {
     let ((source, _), map) = (ring.rescale.moving()?, &ring.rescale.desired()?.map);
     let mut reports = ring
@@ -164,8 +167,8 @@ fn copied_epoch(ring: &Ring<'_>) -> Option<u64> {
         .then_some(map.epoch)
 }
 
-/// Tells a replica of the receiving group to save the copied range to disk. The value is the epoch
-/// of the move.
+/// The instruction for a replica of the receiving shard to save the copied key range to disk. The
+/// value is the ring map's epoch (its version number), which identifies this migration.
 pub(crate) fn save_copy(ring: &Ring<'_>, node: &Node<'_>) -> Option<u64> {
     ring.rescale
         .moving()
@@ -181,8 +184,8 @@ pub(super) fn await_outcome(ring: &Ring<'_>) -> Notice {
     Notice::waits(reason::RESCALING, message)
 }
 
-/// A ring map that is newer than the recorded one, if an engine reports it. It is the outcome of a
-/// handover.
+/// A ring map (who owns which keys) that an engine reports and that is newer than the operator's.
+/// The engines create such a map when they complete or abandon the handover of a key range.
 pub(super) fn later_map<'a>(ring: &Ring<'a>, record: &Record) -> Option<&'a RingMap> {
     let maps = ring.all().filter_map(|node| facts(node)?.map.as_ref());
     maps.max_by_key(|it| it.rank())
@@ -211,8 +214,8 @@ fn reported_failure<'a>(ring: &Ring<'a>, record: &Record) -> Option<&'a MoveFail
     failures.find(|it| it.epoch == record.desired.map.epoch)
 }
 
-/// Records why the move has failed, with the engine's message if there is one, and returns the
-/// Event.
+/// Records why the migration of a key range has failed, and returns the Event to emit. It uses the
+/// engine's message if there is one, or else `otherwise`.
 fn note_failure(pass: &Pass<'_>, record: &mut Record, otherwise: &str) -> Action {
     let failure = reported_failure(pass.ring, record)
         .cloned()
@@ -231,7 +234,7 @@ fn note_failure(pass: &Pass<'_>, record: &mut Record, otherwise: &str) -> Action
     Action::warning(reason::MOVE_ABANDONED, message)
 }
 
-/// The current move, for a message.
+/// Describes the key range that is being migrated, for a message.
 fn range(ring: &Ring<'_>) -> String {
     let ordinal = |id| ring.tokens.by_ordinal.iter().position(|it| *it == id);
     match ring

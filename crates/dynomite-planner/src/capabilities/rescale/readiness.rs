@@ -1,9 +1,15 @@
-//! The preconditions for each step of a rescale, and its priority relative to other work.
+//! Checks the preconditions for each step of a rescale, and decides its priority relative to other
+//! work.
 //!
-//! Repairs and recovery never wait for a move. Comparisons and rolls wait for the current move, and
-//! run before the next move. A backup and a handover exclude each other. A restore or the removal
-//! of a rack aborts a running copy. A roll to a new store image runs first, even if it has to wait
-//! for a maintenance window.
+//! A *move* is the migration of one key range: a copy, followed by a handover of ownership.
+//!
+//! - Repairs and recovery of nodes never wait for a move.
+//! - Comparisons of replicas and rolling restarts wait for the current move, and run before the
+//!   next move.
+//! - A backup and a handover exclude each other.
+//! - A restore or the removal of a rack aborts a running copy.
+//! - A rolling restart to a new store image runs first, even if it has to wait for a maintenance
+//!   window.
 
 use dynomite_api::crd::BackupPhase;
 use dynomite_protocol::rescale::RescaleFacts;
@@ -19,7 +25,8 @@ use crate::ring::{Node, hash_tag};
 use crate::turns::maintenance;
 use crate::wait::{Notice, Wait};
 
-/// How long comparisons may delay a move. In a large ring, some comparison is always due.
+/// How long comparisons of replicas may delay the migration of the next key range. A limit is
+/// needed because in a large ring some comparison is always due.
 const COMPARISON_WAIT_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 
 pub(super) fn until(condition: &str) -> Notice {
@@ -33,13 +40,13 @@ pub(super) fn facts<'a>(node: &Node<'a>) -> Option<&'a RescaleFacts> {
     node.engine()?.order.as_ref()?.rescale.as_deref()
 }
 
-/// The engine's report, if it refers to this map.
+/// The engine's report about the rescale, if the engine routes by this ring map.
 pub(super) fn facts_under<'a>(node: &Node<'a>, map: &RingMap) -> Option<&'a RescaleFacts> {
     facts(node).filter(|it| it.map.as_ref() == Some(map))
 }
 
-/// Succeeds if each of these nodes routes by the map, and has saved it so that it would still do so
-/// after a restart.
+/// Succeeds if each of these nodes routes requests by this ring map (who owns which keys), and has
+/// saved the map so that it survives a restart.
 pub(super) fn have_map<'n, 'a: 'n>(
     mut nodes: impl Iterator<Item = &'n Node<'a>>,
     map: &RingMap,
@@ -54,7 +61,7 @@ pub(super) fn have_map<'n, 'a: 'n>(
     }
 }
 
-/// Succeeds if all nodes serve with leader-based replication, and have their group's data in memory
+/// Succeeds if all nodes serve with leader-based replication, and have their shard's data in memory
 /// and on disk.
 pub(super) fn healthy(pass: &Pass<'_>) -> Result<(), Notice> {
     no_rack_leaves(pass)?;
@@ -111,7 +118,7 @@ pub(super) fn no_rack_leaves(pass: &Pass<'_>) -> Result<(), Notice> {
     }
 }
 
-/// Succeeds if no backup is running, and no backup begins in this pass.
+/// Succeeds if no backup is running, and no backup begins in this reconcile.
 pub(super) fn no_backup(pass: &Pass<'_>) -> Result<(), Notice> {
     let running = pass.underway.backup();
     let beginning = pass.earlier.actions.iter().find_map(|it| match &it.action {
@@ -136,8 +143,8 @@ pub(super) fn no_restore(pass: &Pass<'_>) -> Result<(), Notice> {
     }
 }
 
-/// Waits for a pending change of the store image. New groups would start with the new version at
-/// once, and an older store cannot load all of their keys or backups.
+/// Makes the rescale wait for a pending change of the store image. New nodes would start with the
+/// new version at once, and the older stores could not load all of their keys or backups.
 pub(super) fn no_store_roll(pass: &Pass<'_>) -> Result<(), Notice> {
     if pass.cluster.skips_checks() {
         return Ok(());
@@ -155,7 +162,8 @@ pub(super) fn no_store_roll(pass: &Pass<'_>) -> Result<(), Notice> {
     Ok(())
 }
 
-/// Succeeds if no other work is due, so that a move may begin or a new group may be added.
+/// Succeeds if no other work is due, so that the rescale may migrate the next key range or add
+/// nodes.
 pub(super) fn has_turn(pass: &Pass<'_>, record: &Record) -> Result<(), Notice> {
     use crate::plan::StepName::{AssignTokens, Provision, Resize, Roll};
     no_restore(pass)?;

@@ -1,10 +1,12 @@
-//! Removes the groups with the highest ordinals when the ring shrinks, once they own no range.
+//! Removes the nodes with the highest ordinals when the ring shrinks, once they own no keys. The
+//! nodes with one ordinal form a *group*.
 //!
 //! ```text
 //! retired in the record -> fewer replicas -> the pods drain -> their claims are deleted -> forgotten
 //! ```
 //!
-//! No move begins meanwhile, so a draining node's ring map stays correct for its last requests.
+//! No keys are migrated meanwhile, so a node that is shutting down still routes its last requests
+//! correctly.
 
 use dynomite_api::Token;
 use dynomite_api::annotations::ANNOTATION_TOKEN;
@@ -25,8 +27,8 @@ use crate::wait::Notice;
 /// their operators poll this ring's description.
 const REMOTE_GRACE_PERIOD: SignedDuration = SignedDuration::from_mins(2);
 
-/// Whether the surplus groups can be removed: they own no range, and they have either deleted their
-/// moved keys or have a node down and so cannot.
+/// Whether the surplus groups can be removed. They must own no key range. They must also have
+/// deleted their migrated keys, unless one of their nodes is down and prevents that.
 pub(super) fn is_due(pass: &Pass<'_>, record: &Record) -> bool {
     let ring = pass.ring;
     let surplus = record
@@ -54,12 +56,12 @@ pub(super) fn retire(pass: &Pass<'_>, record: &mut Record) -> Decided {
     Ok(None)
 }
 
-/// Waits until the other datacenters know the new owners. Until then they send writes to the
-/// emptied nodes, which must stay to forward them.
+/// Waits until the other datacenters know which nodes own the keys now. Until then those
+/// datacenters send writes to the emptied nodes, which must stay to forward them.
 fn remotes_know(pass: &Pass<'_>, record: &Record) -> Result<(), Notice> {
     let cluster = pass.cluster;
-    // A datacenter that is connected only by a link Secret needs no wait: it is linked again after
-    // the rescale.
+    // Do not wait for a datacenter that is connected only by a copied link Secret, because it is
+    // linked again after the rescale.
     let remotes = cluster.spec.remote_datacenters.iter();
     let remotes: Vec<_> = remotes
         .filter(|it| it.describe.is_some() || !it.seeds.is_empty())
@@ -67,8 +69,9 @@ fn remotes_know(pass: &Pass<'_>, record: &Record) -> Result<(), Notice> {
     if remotes.is_empty() || cluster.skips_checks() {
         return Ok(());
     }
-    // If this ring lists another datacenter by fixed seeds, that datacenter probably has fixed
-    // seeds for this ring too. An administrator must then update them.
+    // If this ring lists another datacenter by fixed peer addresses (seeds), that datacenter
+    // probably does the same for this ring. Waiting does not help then, so ask an administrator to
+    // update those addresses.
     let all_ask = remotes.iter().all(|it| it.describe.is_some());
     match record.swept_at.filter(|_| all_ask) {
         Some(at) if pass.now.duration_since(at) >= REMOTE_GRACE_PERIOD => Ok(()),
@@ -86,14 +89,15 @@ fn remotes_know(pass: &Pass<'_>, record: &Record) -> Result<(), Notice> {
     }
 }
 
-/// The id of a node's group, if that group is being removed.
+/// The id of a node's shard, if the rescale is removing that shard.
 fn retired_id(pass: &Pass<'_>, node: &str) -> Option<Token> {
     let groups = &pass.ring.rescale.record()?.groups;
     let index = ordinal_of(pass.cluster, node)?.checked_sub(groups.ids.len())?;
     groups.retired.get(index).copied()
 }
 
-/// Deletes the claims of the retired groups. A later group of the same ordinal must not find their files.
+/// Deletes the volume claims of the nodes that a shrink has removed. Otherwise a later node with
+/// the same ordinal would find their files.
 pub(super) fn clear(pass: &Pass<'_>, record: &mut Record, step: &mut Step) -> Decided {
     let observed = pass.observed;
     for set in pass.ring.all().filter_map(|node| node.set) {
@@ -141,8 +145,8 @@ pub(super) fn clear(pass: &Pass<'_>, record: &mut Record, step: &mut Step) -> De
     Ok(None)
 }
 
-/// The nodes of removed groups that are still running. They stay in the seeds, because they may
-/// still have clients.
+/// The nodes that a shrink has removed but that are still running. They stay in the other nodes'
+/// peer lists, because they may still have clients.
 pub(crate) fn draining_peers(pass: &Pass<'_>) -> Vec<Peer> {
     let cluster = pass.cluster;
     let peers = pass.observed.pods.iter().filter_map(|(name, pod)| {

@@ -1,4 +1,5 @@
-//! Rescales in the fake cluster, whose engines check after each pass that no key is lost.
+//! Tests rescales in the fake cluster. Its simulated engines check after each reconcile that no key
+//! is lost.
 
 use dynomite_api::Token;
 use dynomite_api::annotations::{
@@ -138,7 +139,8 @@ fn skip_checks(world: &mut FakeCluster) {
         .insert(ANNOTATION_SKIP_CHECKS.to_owned(), generation);
 }
 
-/// Rescales a ring from one node to two and back, and injects a fault after each pass.
+/// Rescales a ring from one node to two and back. After each reconcile, it injects a fault into a
+/// copy of the cluster.
 fn after_each_pass(disturb: impl Fn(&mut FakeCluster)) {
     let mut world = ring(1, 1);
     for nodes in [2, 1] {
@@ -329,7 +331,8 @@ fn the_handover_waits_for_every_node_and_for_the_disks() {
     world.mute.push("ring-c-0".to_owned());
     stays(&mut world, copies);
     world.mute.clear();
-    // A killed follower is repaired without abandoning the move.
+    // A killed follower must recover without aborting the key migration, so the ring map's version
+    // (epoch) stays the same.
     let epoch = record(&world).unwrap().desired.map.epoch;
     world.kill("ring-c-0");
     run_until(&mut world, hands_over);
@@ -426,8 +429,8 @@ fn new_pods_that_cannot_start_leave_when_the_size_is_set_back() {
     assert_eq!(world.observed.claims.len(), 2);
 }
 
-/// The sample shows a second attempt at a handover, as written by the release that introduced this
-/// format.
+/// The sample is the saved state of a rescale during its second attempt to hand over a key range.
+/// It was written by the release that introduced this format.
 #[test]
 fn the_recorded_sample_is_read_and_written_unchanged() {
     let sample = include_str!("record-format-3.json");

@@ -20,7 +20,8 @@ use crate::reason;
 use crate::spec::Cluster;
 use crate::turns::restores::{is_open, phase};
 
-/// How many characters of the value go into a name, beside the cluster's name and a number.
+/// How many characters of the annotation's value go into the restore's name, beside the cluster's
+/// name and a number.
 const VALUE_MAX: usize = 150;
 
 /// How many characters of an invalid value an Event quotes. The length of an Event is limited.
@@ -51,7 +52,7 @@ pub(crate) fn on_annotation(cluster: &Cluster, observed: &Observed, step: &mut S
 
 pub(crate) enum Response {
     Make(Box<DynomiteRestore>),
-    /// The name of an unfinished restore that matches the request.
+    /// An unfinished restore with this name already matches the request.
     There(String),
 }
 
@@ -75,8 +76,8 @@ pub(crate) fn answer(
     if let Some(there) = same.iter().find(|restore| !goes_back(restore)) {
         return Ok(Response::There(there.name_any()));
     }
-    // The matching restore is being aborted. A new restore could undo an administrator's decision
-    // to abort it.
+    // Refuse the request while a matching restore is being aborted, because a new restore could
+    // undo the administrator's decision to abort.
     if let Some(given_up) = same.first() {
         let name = given_up.name_any();
         return Err(format!(
@@ -133,7 +134,8 @@ fn wants(restore: &DynomiteRestore, spec: &DynomiteRestoreSpec) -> bool {
 fn goes_back(restore: &DynomiteRestore) -> bool {
     match phase(restore) {
         RestorePhase::RollingBack => true,
-        // After the commit point, a restore cannot be rolled back.
+        // In this phase all tokens have loaded the backup, so the restore can no longer be rolled
+        // back.
         RestorePhase::Leveling => false,
         _ => is_given_up(restore),
     }

@@ -2,8 +2,9 @@
 //!
 //! A ring that is bootstrapped from a backup adopts the backup's hash tag.
 //!
-//! Only a node can read the manifest, so the pods exist before the tag is known. Engines read the
-//! tag only when they start, so `roll` then replaces the pods, which have no data yet.
+//! Only a node can read the backup's manifest, so the pods exist before the tag is known. Engines
+//! read the tag only when they start. So the operator then replaces the pods, which have no data
+//! yet.
 
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreSpec};
 
@@ -15,9 +16,11 @@ use crate::plan::{Object, Step};
 use crate::ring::{Node, Ring, hash_tag, home};
 use crate::spec::Cluster;
 
-/// The restore to create for `spec.bootstrap`. The ring owns it. If it fails, it stays until an
-/// administrator deletes it, and is then created again. It is also created for a ring whose
-/// Kubernetes objects were copied without the data.
+/// The `DynomiteRestore` to create for `spec.bootstrap`, if one is needed. That is so for a new
+/// ring, and for a ring whose Kubernetes objects were copied without the data.
+///
+/// The ring owns this restore. A failed restore stays until an administrator deletes it, and is
+/// then created again.
 pub(crate) fn first(
     cluster: &Cluster,
     observed: &Observed,
@@ -44,7 +47,8 @@ pub(crate) fn first(
     Some(new_restore(cluster, name, spec))
 }
 
-/// Records the backup's hash tag in the token record, and waits until the engines run with it.
+/// Makes a new ring adopt the backup's hash tag. Saves the tag in the ConfigMap with the ring's
+/// tokens, and waits until the engines run with it.
 pub(super) fn take_hash_tag(
     view: &RestoreView<'_>,
     tag: Option<&str>,
@@ -66,7 +70,8 @@ pub(super) fn take_hash_tag(
     }
     // A node lists this setting in `restart_required` while its engine runs with another tag.
     let setting = format!("dynomite.{}", hash_tag::SETTING);
-    // Do not wait for an unreachable node: it gets no clients while its engine has another tag.
+    // Do not wait for an unreachable node, because it gets no clients while its engine has another
+    // tag.
     let lags = |node: &&Node<'_>| {
         node.heard().is_some_and(|report| {
             let restarts = report.restart_required.contains(&setting);

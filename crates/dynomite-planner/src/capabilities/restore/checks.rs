@@ -1,7 +1,8 @@
-//! The phase Checking: a restore finds its backup, and waits for the backup store and for running
-//! backups. If it fails here, no data was changed.
+//! Runs the phase Checking of a restore. It finds the backup, and waits for the backup store and
+//! for running backups. A restore that fails here has changed no data.
 //!
-//! A `DynomiteBackup` is restored only if it is complete and its manifest is unchanged.
+//! A `DynomiteBackup` is restored only if it is complete, and its manifest file in the bucket is
+//! unchanged.
 
 use dynomite_api::contract::{BackupPlace, BucketAnswer, RestoredDatabases};
 use dynomite_api::crd::{
@@ -75,8 +76,8 @@ pub(super) fn check(
             view.now,
         );
     }
-    // Wait for a rescale's move, but not for its sweep of moved keys: a ring that has lost data
-    // cannot sweep, so the restore would never start.
+    // Wait while a rescale migrates a key range. Do not wait for the later deletion of the migrated
+    // keys: a ring that has lost data cannot do that, so the restore would never start.
     if view.underway.moves_range() || view.underway.changes_owners() {
         let message = moves::AWAITS_MOVE;
         return status.set_phase(RestorePhase::Checking, reason::RESCALING, message, view.now);
@@ -137,8 +138,8 @@ fn found(
     status: &mut DynomiteRestoreStatus,
     step: &mut Step,
 ) -> Option<Source> {
-    // Wait for a roll that the backup store needs, because no pod is replaced once the restore is
-    // staging.
+    // If the pods must be replaced before they can access the backup store, wait for that now. No
+    // pod is replaced once the download has begun.
     if let Ok(store) = store_of(view.cluster, view.observed, restore)
         && let Some(why) = awaited_roll(view.cluster, view.ring, &store)
     {
@@ -167,7 +168,7 @@ fn found(
             status.waiting_since = None;
             return Some(source);
         }
-        // After a restart of the operator the last error stays in the status.
+        // Keep the last error in the status while a restarted operator repeats the search.
         Err(NoSource::Pending(why)) if why.is_empty() && status.waiting_since.is_some() => {}
         Err(NoSource::Pending(why)) if why.is_empty() => {
             let reason = reason::STORE_UNAVAILABLE;
@@ -193,7 +194,8 @@ fn found(
     None
 }
 
-/// Records what the check waits for, and fails the restore if the wait has lasted too long.
+/// Records what the phase Checking waits for, and fails the restore if the wait has lasted too
+/// long.
 fn wait_or_fail(
     view: &RestoreView<'_>,
     status: &mut DynomiteRestoreStatus,
@@ -217,7 +219,8 @@ fn wait_or_fail(
     }
 }
 
-/// Reads and checks the manifest of the `DynomiteBackup` with this name.
+/// Reads the manifest file of the `DynomiteBackup` with this name from the bucket, and checks that
+/// it is unchanged.
 pub(super) fn named(
     view: &RestoreView<'_>,
     place: &BackupPlace,

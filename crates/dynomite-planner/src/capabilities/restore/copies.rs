@@ -1,5 +1,6 @@
-//! The phase Leveling, after the commit: the other replicas copy the restored data from the nodes
-//! that loaded it.
+//! Runs the phase Leveling of a restore. One node of each token has loaded the backup, and the
+//! restore can no longer be rolled back. The other replicas now copy the restored data from those
+//! nodes.
 
 use dynomite_api::annotations::{ANNOTATION_ACCEPT_LOSS, ANNOTATION_LOAD_AGAIN};
 use dynomite_api::contract::{Awaiting, NodePhase, NodeReport};
@@ -17,7 +18,8 @@ use crate::reason;
 use crate::ring::Node;
 use crate::turns::restore_mark::uid;
 
-/// Replicas copy the loaded nodes. The restore is complete when no node has old data.
+/// Tracks how the replicas copy the nodes that loaded the backup. The restore is complete when no
+/// node has old data.
 pub(super) fn synchronize(
     view: &RestoreView<'_>,
     restore: &DynomiteRestore,
@@ -35,7 +37,8 @@ pub(super) fn synchronize(
                 token.message.clear();
             }
         } else if token.state() != TokenState::Loaded || !is(Data::Unknown) {
-            // An unreachable node may still have the data.
+            // No reachable node has the restored data. Count it as lost only if every node is
+            // accounted for, because an unreachable node may still have it.
             bring_back(view, restore, &mut token);
         }
         status.tokens[index] = token;
@@ -43,8 +46,8 @@ pub(super) fn synchronize(
     count(status);
     let behind = nodes_behind(view, restore, status);
     let mut copies = view.ring.nodes.iter().filter_map(Node::warm_up);
-    // A large ring copies for hours, so no timeout applies while a copy is in its first attempt. A
-    // stalled copy fails by its own timeout.
+    // Apply no timeout while a copy is in its first attempt, because a large ring copies for hours.
+    // A stalled copy fails by its own timeout.
     let goes_well = copies.any(|copy| copy.attempt <= 1);
     if goes_well {
         status.waiting_since = None;
@@ -97,8 +100,9 @@ pub(super) fn synchronize(
     status.set_phase(RestorePhase::Leveling, "", &message, view.now);
 }
 
-/// What was restored, for a message. A point-in-time restore shows the chosen time, because the id
-/// of its derived backup has the time at which the replay ran.
+/// Describes what was restored, for a message. For a point-in-time restore this is the chosen time.
+/// The id of its intermediate backup would mislead, because it contains the time at which that
+/// backup was computed.
 fn origin(
     view: &RestoreView<'_>,
     restore: &DynomiteRestore,
@@ -107,8 +111,8 @@ fn origin(
     super::derived_backup::time(view, restore).unwrap_or_else(|| status.backup.clone())
 }
 
-/// Ends a restore that has waited too long for copies, unless a node may still serve the old data.
-/// Returns whether it has ended.
+/// Ends a restore that has waited too long for replicas to copy the restored data, unless a node
+/// may still serve the old data. Returns whether the restore has ended.
 fn end_late(
     view: &RestoreView<'_>,
     restore: &DynomiteRestore,
@@ -156,7 +160,8 @@ fn bring_back(view: &RestoreView<'_>, restore: &DynomiteRestore, token: &mut Res
     }
 }
 
-/// Whether an administrator has approved this attempt in the annotation.
+/// Whether an administrator has approved loading the backup again, by listing `word` (the token and
+/// the attempt) in the restore's annotation.
 fn is_approved(restore: &DynomiteRestore, word: &str) -> bool {
     let value = restore.annotations().get(ANNOTATION_LOAD_AGAIN);
     value.is_some_and(|value| value.split(',').any(|one| one.trim() == word))
@@ -186,7 +191,8 @@ fn lost(
     );
 }
 
-/// Loads a token again, on the same node if that is reachable, or else on another replica.
+/// Has the backup loaded again for a token: on the same node if that is reachable, or else on
+/// another replica.
 fn load_again(view: &RestoreView<'_>, token: &mut RestoreTokenStatus) {
     let nodes = || view.ring.replicas(token.token).filter(|it| it.answers());
     let kept = nodes().find(|node| node.name == token.node);
@@ -201,7 +207,8 @@ fn load_again(view: &RestoreView<'_>, token: &mut RestoreTokenStatus) {
     "its data was lost before the replicas had copied it".clone_into(&mut token.message);
 }
 
-/// The nodes that have old data, may have it, or have none yet.
+/// Describes each node that does not have the restored data yet: it has old data, may have old
+/// data, or has none.
 fn nodes_behind(
     view: &RestoreView<'_>,
     restore: &DynomiteRestore,
@@ -213,7 +220,7 @@ fn nodes_behind(
             (Data::Old, _) => "it still has the old data".to_owned(),
             (Data::Unknown, Err(why)) => format!("it does not answer: {why}"),
             (Data::Unknown, Ok(_)) => "it has just started".to_owned(),
-            // The node has no running pod, and its next pod starts without a proof, so it cannot
+            // Skip a node without a running pod. Its next pod starts without a proof, so it cannot
             // serve old data.
             (Data::None, Err(_)) => return None,
             (Data::New, _) if !served || node.proven() => return None,

@@ -1,9 +1,9 @@
-//! Decides whether a restore loads all keys of databases 1 to 15 into the first group, instead of
-//! spreading them by token.
+//! Decides whether a restore loads all keys of databases 1 to 15 into one shard (the *first
+//! group*), instead of spreading them by token.
 //!
-//! The phase Checking decides this once for all tokens. One node of each token loads and its
-//! replicas copy it, so replicas never differ. A sidecar of an older release would ignore the
-//! decision, so it must not be the one that loads.
+//! The phase Checking decides this once for all tokens. One node of each token loads the backup and
+//! its replicas copy that node, so replicas never differ. A node with the sidecar of an older
+//! release would ignore the decision, so it must not load the backup.
 
 use dynomite_api::contract::DesiredLog;
 use dynomite_api::crd::RestoreTokenStatus;
@@ -14,7 +14,7 @@ use super::RestoreView;
 use crate::ring::backup_store::Pinned;
 use crate::ring::{Node, Ring};
 
-/// The group that gets databases 1 to 15. `None` if the keys of all databases are placed by token,
+/// The shard that gets databases 1 to 15. `None` if the keys of all databases are placed by token,
 /// as in older releases.
 pub(super) fn first_group(ring: &Ring<'_>) -> Option<FirstGroup> {
     let id = ring.databases.chosen_group()?;
@@ -36,8 +36,8 @@ fn are_ordered(token: &RestoreTokenStatus) -> bool {
     serde_json::from_str::<Pinned>(&token.load).is_ok_and(|it| it.databases.is_some())
 }
 
-/// Whether the chosen node's sidecar is too old to obey the decision, and would place the keys of
-/// all databases by token.
+/// Whether the node that is to load the backup would ignore where databases 1 to 15 belong. An old
+/// sidecar places the keys of all databases by token.
 pub(super) fn are_ignored(view: &RestoreView<'_>, token: &RestoreTokenStatus) -> bool {
     view.chosen_node(token).is_some_and(has_earlier_sidecar) && are_ordered(token)
 }

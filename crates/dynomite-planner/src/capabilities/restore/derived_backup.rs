@@ -1,5 +1,6 @@
-//! A point-in-time restore (`from.time`) first derives a backup for that time from the archive.
-//! This module creates that backup, waits for it and cancels it.
+//! Creates, waits for and cancels the *derived backup* of a point-in-time restore (`from.time`).
+//! That backup holds the data of the requested time, and is computed by replaying the archived
+//! writes.
 
 use dynomite_api::crd::{BackupPhase, DynomiteRestore};
 use kube::{Resource, ResourceExt};
@@ -31,7 +32,8 @@ pub(super) fn time(view: &RestoreView<'_>, restore: &DynomiteRestore) -> Option<
     Some(pinned.unwrap_or(asked).clone())
 }
 
-/// The name of the restore's backup, once that backup is completed.
+/// The name of the backup that is computed for this point-in-time restore, once that backup is
+/// completed. Creates the backup if it is missing.
 pub(super) fn completed(
     view: &RestoreView<'_>,
     restore: &DynomiteRestore,
@@ -48,8 +50,8 @@ pub(super) fn completed(
         return Err(NoSource::never(reason::BACKUP_GONE, why));
     }
     let Some(status) = backup.map(status_of) else {
-        // Check the restore's nodes and tokens first, so that a mistake there does not waste a
-        // whole replay.
+        // Check the nodes and tokens in the restore's spec first, so that a mistake there does not
+        // waste a whole replay of the archive.
         let ring = target_ring(view, restore)?;
         if let Some(token) = ring.only.iter().find(|it| !ring.tokens.contains(it)) {
             let why = format!(
@@ -92,7 +94,8 @@ pub(super) fn completed(
     })
 }
 
-/// Deletes the unfinished backup of a restore that has ended.
+/// If a point-in-time restore has ended while its backup was still being computed, deletes that
+/// backup.
 pub(crate) fn cancel(
     cluster: &Cluster,
     observed: &Observed,

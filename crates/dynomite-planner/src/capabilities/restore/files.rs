@@ -1,4 +1,6 @@
-//! Files without a manifest as the source of a restore, and the parts that each token loads.
+//! Prepares a restore from plain RDB files, which have no backup manifest. It finds the files, and
+//! decides which of them each token loads. The files may come from any Redis, or from Netflix's
+//! backup tool, Dynomite-manager.
 //!
 //! ```text
 //!  from.file, from.files ──────────────┐            head of each                  keys by token
@@ -31,7 +33,8 @@ pub(super) enum FileSource<'a> {
 }
 
 impl<'a> FileSource<'a> {
-    /// `None` for a backup with a manifest.
+    /// The RDB files that a restore asks for. `None` if it asks for one of the operator's own
+    /// backups.
     pub(super) fn of(from: &'a RestoreFrom) -> Option<Self> {
         if let Some(manager) = &from.manager {
             return Some(Self::Manager(manager));
@@ -56,7 +59,7 @@ impl<'a> FileSource<'a> {
     }
 }
 
-/// Finds the files, and the parts that each token loads.
+/// Finds the RDB files in the bucket, and decides which of them each token loads.
 pub(super) fn source(
     view: &RestoreView<'_>,
     restore: &DynomiteRestore,
@@ -95,7 +98,8 @@ pub(super) fn source(
     };
     let loads = plan.nodes.iter().map(|load| {
         let mut loads = token_load(load, &target_ring, part);
-        // Filter even if the tokens are the same: the old ring's placement of keys is unknown.
+        // Always filter the keys by token, even if the old ring had the same tokens, because it may
+        // have hashed its keys differently.
         loads.keep = Some(range(load.token, &target_ring.tokens));
         loads
     });

@@ -1,12 +1,12 @@
-//! The final message of a restore. It mentions expired keys and skipped backups, and suggests
-//! another backup if this one is damaged.
+//! Writes the final status message of a restore. It mentions expired keys and skipped backups, and
+//! suggests another backup if the chosen one is damaged.
 
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
 
 use super::{Phases, RestoreView, undo};
 use crate::capabilities::backup::damaged_backups::{damaged_token, may_be_wrong_key};
 
-/// Completes the status of a restore that has ended in this pass.
+/// Extends the status message of a restore that has ended in this reconcile.
 pub(super) fn explain(
     view: &RestoreView<'_>,
     restore: &DynomiteRestore,

@@ -1,5 +1,5 @@
-//! The phase Holding: stops client traffic before the load, and waits until no node serves, writes
-//! or copies.
+//! Runs the phase Holding of a restore. It stops client traffic before the backup is loaded, and
+//! waits until no node serves, writes or copies.
 
 use dynomite_api::contract::{EngineState, NodePhase, NodeReport};
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase};
@@ -13,12 +13,12 @@ use crate::plan::{Step, wait_start};
 use crate::reason;
 use crate::ring::Node;
 
-/// How long the nodes may take to stop all activity. It applies once before the load, and again
-/// before the commit.
+/// How long the nodes may take to stop all activity. It applies once before the backup is loaded,
+/// and again before the restore becomes final.
 pub(super) const HOLD_TIMEOUT: SignedDuration = SignedDuration::from_mins(3);
 
-/// Waits until no node serves or changes data. Then records every node's proof, by which its old
-/// data is recognised later.
+/// Waits until no node serves or changes data. Then records every node's proof, so that later
+/// phases can recognise which nodes still have the old data.
 pub(super) fn hold(
     view: &RestoreView<'_>,
     restore: &DynomiteRestore,
@@ -47,7 +47,8 @@ pub(super) fn hold(
             );
         }
         for token in &mut status.tokens {
-            // Failures while staging do not count for the load.
+            // Reset the count, so that failed downloads do not use up the attempts to load the
+            // backup.
             token.failures = 0;
             let loader = view.ring.node(&token.node);
             token.last_copy = loader.is_some_and(|it| rollback::has_last_copy(view.ring, it));
@@ -114,13 +115,14 @@ fn activity(
     node: &Node<'_>,
 ) -> Option<String> {
     if node.pod.is_none() || (node.address().is_none() && node.report.is_err()) {
-        // No pod is running, and the next pod starts without a proof, so it cannot serve.
+        // Count the node as idle: no pod is running, and the next pod starts without a proof, so it
+        // cannot serve.
         return None;
     }
     let loads = status.phase == Some(RestorePhase::Loading);
     let report = match &node.report {
-        // The pod was idle when the load began. A terminating pod gets no new instructions, and its
-        // replacement starts without a proof.
+        // Count the node as idle, because it was idle when loading began. A terminating pod gets no
+        // new instructions, and its replacement starts without a proof.
         Err(_) if loads && node.terminating() => return None,
         Err(why) => return Some(format!("it does not answer: {why}")),
         Ok(_) if node.terminating() => return Some("it is terminating".to_owned()),
@@ -135,7 +137,7 @@ fn activity(
     if data(status, node) == Data::Unknown {
         return Some("it has just started, and has not checked its data yet".to_owned());
     }
-    // Only a node with a proof must be in standby. Without a proof, the engine cannot reach its
+    // Require standby only of a node with a proof. Without a proof, the engine cannot reach its
     // store anyway.
     let is_on_standby = report.phase == NodePhase::Held && stands_by(report);
     (node.has_proof() && !is_on_standby).then(|| match report.phase {
@@ -159,8 +161,9 @@ pub(super) fn stays_out(
     let token = tokens.find(|token| token.token == node.token);
     match phase {
         RestorePhase::Holding | RestorePhase::Loading => true,
-        // A ring that has never served stays held (closed to clients) until the copies are done. So
-        // does a token that has lost its restored data, until it has the data again.
+        // Keep a ring that has never served closed to clients until all replicas have copied the
+        // restored data. Also keep a token closed if it has lost the restored data, until it has
+        // the data again.
         RestorePhase::Leveling => {
             view.ring.served_since.is_none()
                 || token.is_some_and(|t| t.state() != TokenState::Loaded)

@@ -1,5 +1,5 @@
-//! What interrupts a restore: an abort, its deletion, a move of the home to another datacenter, or
-//! a new cluster of the same name.
+//! Handles the events that interrupt a restore: an abort, its deletion, another datacenter becoming
+//! the home, or a new cluster of the same name.
 
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, missing_finished};
 use jiff::Timestamp;
@@ -13,12 +13,13 @@ use crate::turns::restores::phase;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum AbortEffect {
-    /// No data was touched.
+    /// The restore ends immediately, because it has not changed any data.
     EndsAtOnce,
     RollsBack,
 }
 
-/// The effect of an abort or a deletion, if there is any. After the commit, neither has an effect.
+/// The effect of aborting or deleting a restore, if there is any. Neither has an effect once all
+/// tokens have loaded the backup and the restore is final.
 pub(super) fn abort_effect(restore: &DynomiteRestore) -> Option<AbortEffect> {
     match phase(restore) {
         _ if !is_given_up(restore) => None,
@@ -39,8 +40,8 @@ pub(crate) fn abort(status: &mut DynomiteRestoreStatus, now: Timestamp) {
     status.end(RestorePhase::Aborted, reason::ABORTED, message, now);
 }
 
-/// Ends a restore in a ring that follows another datacenter. The home may move during any phase of
-/// the restore, because the other datacenter initiates the move.
+/// Ends a restore because this ring follows another datacenter. That can begin in any phase of the
+/// restore, because the other datacenter can make itself the home.
 pub(super) fn yield_to_home(
     phase: RestorePhase,
     status: &mut DynomiteRestoreStatus,
@@ -63,9 +64,11 @@ pub(super) fn yield_to_home(
     status.fail(reason::NOT_THE_HOME, &message, now);
 }
 
-/// A corrected status, in two cases. A restore that began in a deleted cluster of the same name
-/// fails. A restore that an older operator has finished gets the missing condition Finished, and
-/// has secrets removed from its status.
+/// Returns a corrected status for a restore, in two cases:
+///
+/// - If the restore began in a deleted cluster of the same name, it fails.
+/// - If an older operator has finished it, the condition Finished is added, and secrets are
+///   removed from the status.
 pub(crate) fn close(
     cluster: &Cluster,
     restore: &DynomiteRestore,
@@ -93,7 +96,8 @@ pub(crate) fn close(
     Some(status)
 }
 
-/// The warning for a restore whose cluster was deleted after nodes began to load.
+/// A warning to append to a message if the cluster was deleted after nodes began to load the
+/// backup. Otherwise it is empty.
 pub(crate) fn left_behind(restore: &DynomiteRestore) -> &'static str {
     if phase(restore) >= RestorePhase::Loading {
         " while its data was being replaced, so its volumes may hold both old and restored data"

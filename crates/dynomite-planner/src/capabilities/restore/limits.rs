@@ -1,8 +1,9 @@
-//! The timeouts of a restore that makes no progress.
+//! Defines the timeouts for a restore that makes no progress.
 //!
-//! Before the commit, a timeout ends the restore and the ring keeps its data. After the commit, and
-//! during a rollback, a restore ends only when no node can serve the wrong data. Until then, a
-//! timeout only asks an administrator for help.
+//! A restore *commits* when all tokens have loaded the backup. Before that, a timeout ends the
+//! restore and the ring keeps its data. After the commit, and during a rollback, a restore ends
+//! only when no node can serve the wrong data. Until then, a timeout only asks an administrator for
+//! help.
 
 use dynomite_api::contract::RestoreReport;
 use dynomite_api::crd::{DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
@@ -18,24 +19,25 @@ use crate::reason;
 pub(super) const UNAVAILABLE_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
 /// How long a download may make no progress.
 const DOWNLOAD_STALL_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
-/// How long nodes may take to come back.
+/// How long a restore waits for nodes that are down to come back.
 pub(super) const NODE_RETURN_TIMEOUT: SignedDuration = SignedDuration::from_mins(30);
 /// How long a store may save or load without visible progress. This is long because the store also
 /// rewrites its files meanwhile.
 const STORE_STALL_TIMEOUT: SignedDuration = SignedDuration::from_hours(1);
-/// How long a new ring waits for anything: its machines and volumes may not exist yet.
+/// How long a restore into a new ring waits for anything. It is long because the ring's machines
+/// and volumes may not exist yet.
 const NEW_RING_TIMEOUT: SignedDuration = SignedDuration::from_hours(1);
 /// Progress is written to the status in this many steps, because each update costs a write to the
 /// API server.
 const PROGRESS_STEPS: u128 = 20;
 /// How often progress is written to the status if it has not reached the next step.
 const PROGRESS_INTERVAL: SignedDuration = SignedDuration::from_mins(1);
-/// The reasons of a restore that waits for an administrator's decision.
+/// The status reasons which mean that a restore waits for an administrator's decision.
 const NEEDS_PERSON: [&str; 2] = [reason::DATA_LOST, reason::NO_WAY_BACK];
 /// How long rejected credentials are retried, because they may be in the middle of a rotation.
 pub(super) const ACCESS_DENIED_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 
-/// `limit`, or the longer limit of a ring that has never served.
+/// Returns `limit`, or [`NEW_RING_TIMEOUT`] if the ring has never served.
 pub(super) fn for_ring(view: &RestoreView<'_>, limit: SignedDuration) -> SignedDuration {
     view.ring.served_since.map_or(NEW_RING_TIMEOUT, |_| limit)
 }
@@ -52,7 +54,8 @@ pub(super) fn progress(
     report: &RestoreReport,
     now: Timestamp,
 ) -> bool {
-    // If the timer is not running, the recorded bytes belong to an earlier state or attempt.
+    // If the timer is not running, ignore the recorded bytes, because they belong to an earlier
+    // state or attempt.
     let is_first = token.waiting_since.is_none();
     let fell_back = !is_first && report.bytes < token.bytes;
     let step =

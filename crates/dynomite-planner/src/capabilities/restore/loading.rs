@@ -1,5 +1,5 @@
-//! The phase Loading: one node of each token loads the backup. Decides whether the restore commits,
-//! waits, or rolls back.
+//! Runs the phase Loading of a restore, in which one node of each token loads the backup. Decides
+//! whether the restore commits (becomes final), waits, or rolls back.
 
 use dynomite_api::contract::{RestoreReport, RestoreState};
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
@@ -26,13 +26,14 @@ const LOAD_FAILURES: u32 = 3;
 /// How long the node that loads may be unreachable, or have no running store.
 const LOADER_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 
-/// One node of each token loads. The restore commits when all tokens are loaded.
+/// Tracks the nodes that load the backup, one for each token. The restore commits when all tokens
+/// are loaded.
 pub(super) fn load(
     view: &RestoreView<'_>,
     restore: &DynomiteRestore,
     status: &mut DynomiteRestoreStatus,
 ) {
-    // A new ring gets more attempts: it may be downloading the backup only now, and no clients are
+    // Give a new ring more attempts. It may be downloading the backup only now, and no clients are
     // waiting.
     let failures = match view.ring.served_since {
         Some(_) => LOAD_FAILURES,
@@ -54,7 +55,8 @@ pub(super) fn load(
     let unproven = status.tokens.iter().filter(|token| !is_new(token));
     let unproven: Vec<&str> = unproven.map(|token| token.node.as_str()).collect();
     if loaded && unproven.is_empty() && active_nodes.is_empty() {
-        // Record the proofs of all nodes that have not loaded: their data is old.
+        // Record the proofs of all nodes that have not loaded the backup, so that their data is
+        // recognised as old.
         for node in view.ring.all() {
             if concerns(restore, status, node) && chosen(status, node).is_none() {
                 record_as_old(status, node);
@@ -99,7 +101,8 @@ fn wait_for_loader(
     Err(format!("node {node} did not begin to load: {why}"))
 }
 
-/// Tracks the load of one token. An error says why the load has failed for good.
+/// Tracks the node that loads the backup for one token. An error says why the load has failed for
+/// good.
 pub(super) fn follow(
     view: &RestoreView<'_>,
     restore: &str,
@@ -218,8 +221,8 @@ fn loading(
     Ok(())
 }
 
-/// Handles a timeout of the wait for the commit, when all tokens are loaded. The ring rolls back,
-/// unless a token would have no data afterwards.
+/// Handles a timeout after all tokens are loaded, while some node still keeps the restore from
+/// becoming final. The ring rolls back, unless a token would have no data afterwards.
 fn roll_back_or_wait(
     view: &RestoreView<'_>,
     status: &mut DynomiteRestoreStatus,

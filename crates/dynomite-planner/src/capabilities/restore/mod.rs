@@ -1,5 +1,5 @@
-//! The lifecycle of a `DynomiteRestore`: computes its next status from its last status and the
-//! nodes' reports.
+//! Runs the lifecycle of a `DynomiteRestore`. It computes the restore's next status from its last
+//! status and the nodes' reports.
 //!
 //! ```text
 //!  Pending -> Checking -> Staging -> Holding -> Loading ==> Leveling -> Completed
@@ -9,9 +9,10 @@
 //! ```
 //!
 //! One node of each token downloads the backup (Staging). The ring then stops serving (Holding),
-//! and those nodes load the backup (Loading). After the commit, the nodes with old data copy the
-//! restored nodes (Leveling). A rollback is the reverse. `node_data` says which nodes have old and
-//! which have new data.
+//! and those nodes load the backup (Loading). When all have loaded it, the restore *commits*, and
+//! can no longer be rolled back. The nodes with old data then copy the restored nodes (Leveling).
+//! In a rollback, the restored nodes return to the old data instead. `node_data` says which nodes
+//! have old and which have new data.
 //!
 //! The status is written before nodes act on it, so a restarted operator sends the same
 //! instructions.
@@ -82,7 +83,7 @@ pub(crate) struct RestoreView<'a> {
     pub(crate) ring: &'a Ring<'a>,
     pub(crate) underway: &'a Underway<'a>,
     pub(crate) now: Timestamp,
-    /// Whether a node has received its current desired document.
+    /// Whether a node has received the configuration that the operator currently wants it to have.
     pub(crate) holds_desired: &'a dyn Fn(&Node<'_>) -> bool,
     /// Whether it is certain that no node has a token's data.
     pub(crate) is_lost: &'a dyn Fn(Token) -> bool,
@@ -95,7 +96,7 @@ impl<'a> RestoreView<'a> {
     }
 }
 
-/// A restore that the cluster owns.
+/// Builds a `DynomiteRestore` that the cluster owns.
 fn new_restore(cluster: &Cluster, name: String, spec: DynomiteRestoreSpec) -> DynomiteRestore {
     let mut restore = DynomiteRestore::new(&name, spec);
     restore.metadata = metadata::owned(cluster, name, None);
@@ -107,7 +108,7 @@ pub(crate) fn has_finalizer(restore: &DynomiteRestore) -> bool {
     finalizers.any(|it| it == RESTORE_FINALIZER)
 }
 
-/// The status of the active restore after this pass.
+/// Advances the active restore by one reconcile, and returns its new status.
 pub(crate) fn advance(
     view: &RestoreView<'_>,
     restore: &DynomiteRestore,
@@ -147,7 +148,7 @@ pub(crate) fn advance(
         | RestorePhase::RolledBack => {}
     }
     if !view.cluster.store.kind.has(Ability::KeyCount) {
-        // This kind of store cannot count its keys, so the reported numbers are meaningless.
+        // Omit the key counts, because this kind of store cannot count its keys.
         status.keys = None;
         for token in &mut status.tokens {
             (token.keys, token.expired_keys) = (None, None);

@@ -1,8 +1,9 @@
-//! Which data a node has during a restore: old, new, none, or unknown.
+//! Works out which data a node has during a restore: old, new, none, or unknown.
 //!
-//! Before the first load, all copying stops and the status records the proof of every node. A proof
-//! is identified by its start time, so a recorded proof means old data. That record and the node's
-//! report decide:
+//! Before any node loads the backup, all copying stops and the restore's status records the proof
+//! of every node. A proof is identified by its start time, so a node that still has a recorded
+//! proof has old data. The table shows all cases. In it, the *commit* is the moment when all tokens
+//! have loaded the backup, and a *grant* is the operator's permission to serve a node's own data.
 //!
 //! | the node                                | its proof                  | data                        |
 //! |-----------------------------------------|----------------------------|-----------------------------|
@@ -14,9 +15,10 @@
 //! | is reachable                            | from a load                | new                         |
 //! | is reachable                            | from a copy or a grant     | old; new after the commit   |
 //!
-//! A proof is only *remembered* after the sidecar has restarted, until it has checked its store. A
-//! recorded proof means old data even then. The commit records the proofs of all nodes that have
-//! not loaded once more, and the proof of a node that has rolled back is recorded too.
+//! After a sidecar has restarted, its proof is only *remembered* until the sidecar has checked its
+//! store. A recorded proof means old data even then. At the commit, the operator records the proofs
+//! of all nodes that have not loaded once more. It also records the proof of a node that has rolled
+//! back.
 
 use dynomite_api::contract::{NodeReport, ProofKind};
 use dynomite_api::crd::{DynomiteRestoreStatus, RestoreNodeStatus};
@@ -28,7 +30,7 @@ use crate::ring::Node;
 pub(super) enum Data {
     Old,
     New,
-    /// No valid data. The node's next proof shows which data it gets.
+    /// The node has no valid data. Its next proof will show which data it has got.
     None,
     /// The node may have old or new data. It is not used as a donor, and its data does not count as
     /// lost.
@@ -46,8 +48,9 @@ pub(super) fn may_be_old(status: &DynomiteRestoreStatus, node: &Node<'_>) -> boo
     matches!(data(status, node), Data::Old | Data::Unknown)
 }
 
-/// Implements the table in the module's doc. `runs` says whether an unreachable node may have data
-/// at all.
+/// Classifies a node's data by the table in the module's doc. `runs` says whether an unreachable
+/// node may have data at all. `is_written` says whether the status has recorded the node's proof as
+/// old data.
 pub(super) fn judge(
     report: Option<&NodeReport>,
     runs: bool,
@@ -69,12 +72,13 @@ pub(super) fn judge(
     }
 }
 
-/// The start time of a node's current or remembered proof.
+/// The start time of a node's proof. After a restart of the sidecar, this is the earlier proof that
+/// it has not checked yet.
 pub(super) fn since(report: &NodeReport) -> Option<Timestamp> {
     report.proof.since.or(report.proof.remembered)
 }
 
-/// A node's current or remembered proof.
+/// Identifies a node's proof by its pod and its start time, for the restore's status.
 pub(super) fn proof_now(node: &Node<'_>) -> Option<RestoreNodeStatus> {
     let since = since(node.heard()?)?;
     Some(RestoreNodeStatus {
@@ -84,7 +88,7 @@ pub(super) fn proof_now(node: &Node<'_>) -> Option<RestoreNodeStatus> {
     })
 }
 
-/// Records a node's current proof as a proof of old data.
+/// Records a node's current proof in the restore's status, which marks the node's data as old.
 pub(super) fn record_as_old(status: &mut DynomiteRestoreStatus, node: &Node<'_>) {
     if let Some(proof) = proof_now(node) {
         status.nodes.retain(|known| known.node != proof.node);

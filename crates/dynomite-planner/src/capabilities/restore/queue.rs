@@ -1,5 +1,5 @@
-//! The statuses of the restores that do not run: they wait for the active restore, or have run before.
-//! `turns/restores.rs` decides which restore is active.
+//! Computes the statuses of the restores that do not run, because they wait for the active restore
+//! or have run before. `turns/restores.rs` decides which restore is active.
 
 use dynomite_api::annotations::ANNOTATION_BEGUN;
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase};

@@ -1,4 +1,5 @@
-//! Refresh: restores the latest backup of another ring on a schedule, unless the spec forbids it.
+//! Runs *refreshes*: scheduled restores of another ring's latest backup, unless the spec forbids
+//! them.
 //!
 //! The restore's name contains the scheduled time, so each refresh runs once. The status remembers
 //! the last scheduled time, even after its restore is deleted. No refresh starts while another
@@ -25,7 +26,7 @@ use crate::turns::restores::phase;
 /// The value of the schedule label on the restores that a refresh creates.
 const REFRESH: &str = "refresh";
 
-/// Creates the restore that is due, and deletes old restores.
+/// Creates the scheduled restore that is due, and deletes the objects of old scheduled restores.
 pub(crate) fn refresh(pass: &Pass<'_>, step: &mut Step) {
     let (cluster, observed, now) = (pass.cluster, pass.observed, pass.now);
     let Some(spec) = cluster.spec.refresh.as_ref().filter(|_| !cluster.deleting) else {
@@ -34,7 +35,8 @@ pub(crate) fn refresh(pass: &Pass<'_>, step: &mut Step) {
     prune(cluster, observed, spec, step);
     let recorded = cluster.refreshed.as_ref().map(|status| status.last.0);
     tell_reset(REFRESH, recorded, now, step);
-    // A new schedule does not catch up on times before it was added.
+    // Do nothing until the status has a last scheduled time, so that a new schedule does not catch
+    // up on times before it was added.
     let Some(last) = last_handled(cluster, observed, now) else {
         return;
     };
@@ -53,7 +55,7 @@ pub(crate) fn refresh(pass: &Pass<'_>, step: &mut Step) {
     }
 }
 
-/// `status.refresh`; `None` where the spec has none.
+/// Computes `status.refresh`. `None` if the spec schedules no restores.
 pub(crate) fn refresh_status(
     cluster: &Cluster,
     observed: &Observed,
@@ -70,7 +72,8 @@ pub(crate) fn refresh_status(
     let before = cluster.refreshed.as_ref();
     let (name, at) = match completed {
         Some((at, restore)) => (restore.metadata.name.clone(), Some(Time(at))),
-        // Its restore may have been removed meanwhile.
+        // Keep the previous values, because the last completed `DynomiteRestore` may have been
+        // deleted meanwhile.
         None => (
             before.map(|before| before.last_completed.clone()),
             before.and_then(|before| before.last_completed_at.clone()),
@@ -117,7 +120,7 @@ fn scheduled(cluster: &Cluster, spec: &RefreshSpec, at: Timestamp) -> DynomiteRe
     restore
 }
 
-/// The refresh restores that this cluster owns, sorted by their scheduled time.
+/// The restores that `spec.refresh` has created for this cluster, sorted by their scheduled time.
 fn of_refresh<'a>(cluster: &Cluster, observed: &'a Observed) -> Vec<&'a DynomiteRestore> {
     let ours = |restore: &&DynomiteRestore| {
         let label = restore.labels().get(LABEL_SCHEDULE);
@@ -137,7 +140,8 @@ fn time_of(restore: &DynomiteRestore) -> Option<Timestamp> {
 
 fn last_handled(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Option<Timestamp> {
     let known = cluster.refreshed.as_ref().map(|status| status.last.0);
-    // A refresh overwrites data, so a wrong clock must not start one at an unplanned time.
+    // Ignore a last run that is recorded in the future. A scheduled restore overwrites data, so a
+    // wrong clock must not start one at an unplanned time.
     if known.is_some_and(|at| is_ahead(at, now)) {
         return None;
     }

@@ -1,5 +1,5 @@
-//! The rollback of a restore. Decides which nodes save their old data before they load a backup,
-//! and returns the ring to the old data.
+//! Rolls a restore back, so that the ring returns to its old data. Also decides which nodes must
+//! save their old data before they load a backup.
 
 use dynomite_api::contract::{FINDING_FILES_SPOILT, RestoreGoal, RestoreState};
 use dynomite_api::crd::{
@@ -15,8 +15,8 @@ use crate::reason;
 use crate::ring::{Node, Ring};
 use crate::turns::restore_mark::uid;
 
-/// Nodes with new data return to the old data: they copy an untouched replica, or load their own saved
-/// data.
+/// Advances a rollback. A node that has loaded the backup either copies a replica that still has
+/// the old data, or loads the old data that it saved itself.
 pub(super) fn roll_back(
     view: &RestoreView<'_>,
     restore: &DynomiteRestore,
@@ -41,8 +41,8 @@ pub(super) fn roll_back(
                 ));
             }
         } else {
-            // A node that is unreachable, or has not been told to stop yet, may still load the
-            // backup.
+            // Also wait for a node that is unreachable or has not been told to stop yet, because it
+            // may still load the backup.
             let may_be_new = |node: &&Node<'_>| match data(status, node) {
                 Data::New => node.token == token.token,
                 Data::Unknown => chosen_is(&token, node),
@@ -134,7 +134,8 @@ fn go_back(
         ..
     }) = said
     {
-        // The node has neither saved nor loaded anything, so its volume has the old data.
+        // Count the node as rolled back. It has neither saved nor loaded anything, so its volume
+        // has the old data.
         token.enter(TokenState::Reverted);
         return;
     }
@@ -146,8 +147,8 @@ fn go_back(
     }
 }
 
-/// If the chosen pod was replaced, continues with the new pod. It has the same volume, and so the
-/// saved data.
+/// If the pod that loaded the backup was replaced, continues the rollback with the new pod. That
+/// pod has the same volume, and so has the saved old data.
 fn inherit(view: &RestoreView<'_>, token: &mut RestoreTokenStatus) {
     let heir = view.ring.node(&token.node).filter(|node| node.answers());
     if let Some(heir) = heir.filter(|node| node.pod_uid() != token.pod_uid) {
@@ -159,8 +160,8 @@ fn inherit(view: &RestoreView<'_>, token: &mut RestoreTokenStatus) {
     }
 }
 
-/// Whether a node must save its old data before it loads. A node that is still staging gets a
-/// prediction, so that it can check its free disk space.
+/// Whether a node must save its old data before it loads the backup. While the node is still
+/// downloading, the result is a prediction, so that the node can check its free disk space.
 pub(super) fn saves(
     view: &RestoreView<'_>,
     status: &DynomiteRestoreStatus,
@@ -177,8 +178,8 @@ pub(super) fn saves(
         || has_last_copy(view.ring, node)
 }
 
-/// Whether the node of a token rolls back to its saved data, because no replica had the data when the
-/// restore began.
+/// Whether the node that loads the backup for a token must roll back from its own saved data. That
+/// is so if no other replica had the old data when the restore began.
 pub(super) fn reverts(
     ring: &Ring<'_>,
     status: &DynomiteRestoreStatus,
@@ -192,8 +193,8 @@ pub(super) fn reverts(
     (had(&token.node) || token.last_copy) && !kept_elsewhere
 }
 
-/// An upper bound on a node's keys. While its store is down or loading, its files may hold any
-/// number.
+/// An upper bound on the number of a node's keys. While its store is down or loading, its files may
+/// hold any number.
 pub(super) fn most_keys(node: &Node<'_>) -> u64 {
     let is_counted = node.store().is_some_and(|store| !store.loading);
     // Corrupt files do not count: no store can load them, so they are moved aside instead of being
@@ -212,8 +213,8 @@ pub(super) fn most_keys(node: &Node<'_>) -> u64 {
     }
 }
 
-/// Whether a node may have the last copy of its token's keys, although it has no proof: no other
-/// node is known to have any.
+/// Whether a node may have the last copy of its token's keys, even without a proof. That is so if
+/// no other replica is known to have any keys.
 pub(super) fn has_last_copy(ring: &Ring<'_>, node: &Node<'_>) -> bool {
     // Keys that the other node has never served do not count, because they may be from an
     // unfinished copy.

@@ -1,4 +1,5 @@
-//! The properties of the ring that a backup must fit, and the tokens that a restore is limited to.
+//! Describes the ring so that a backup can be checked against it, and works out which tokens a
+//! restore is limited to.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +22,8 @@ use crate::ring::{Node, hash_tag, write_order};
 /// provisioner ignores sizes.
 const VOLUME_MIN: u64 = 1 << 20;
 
-/// The properties of the ring that the data must fit.
+/// Collects the properties of the ring that a backup must fit, such as its tokens, RDB format,
+/// memory and disk space.
 pub(super) fn target_ring(
     view: &RestoreView<'_>,
     restore: &DynomiteRestore,
@@ -55,15 +57,16 @@ pub(super) fn target_ring(
     }
     let limits = stores().map(|store| store.max_memory_bytes);
     let memory = limits.filter(|limit| *limit > 0).min();
-    // A provisioner may give more than the spec asks for.
+    // Use the volumes' real capacity too, because a provisioner may give more than the spec asks
+    // for.
     let capacities = nodes
         .iter()
         .filter_map(|node| pod_status::claim_capacity(node.claim?));
     let sizes = capacities.chain([&cluster.spec.storage.size]);
     let size = sizes.filter_map(|size| quantity::bytes(&size.0)).max();
     let disk = size.filter(|size| cluster.persistent() && *size >= VOLUME_MIN);
-    // Subtract only a backlog size that the spec declares. The default backlog shrinks to leave
-    // space for the data.
+    // Subtract the replication backlog from the disk space only if the spec declares its size. The
+    // default backlog shrinks to leave space for the data.
     let disk =
         disk.map(|size| size.saturating_sub(write_order::declared_backlog(cluster).unwrap_or(0)));
     // A node without a volume would be evicted, and lose its data, if it exceeded its ephemeral
@@ -80,8 +83,8 @@ pub(super) fn target_ring(
         tokens: tokens.iter().map(|token| FitToken(token.0)).collect(),
         first_group: databases::first_group(view.ring),
         placement,
-        // Only a ring with no hash tag in its spec accepts an untagged backup. Where the spec
-        // declares a tag, the sidecars may be too old to redistribute the keys.
+        // Accept a backup without a hash tag only if the spec declares no tag. If the spec declares
+        // one, the sidecars may be too old to redistribute the keys.
         takes_untagged: hash_tag::declared(cluster).is_none(),
         reads,
         stores: stores().map(StoreFacts::release).collect(),
@@ -92,7 +95,8 @@ pub(super) fn target_ring(
     })
 }
 
-/// The tokens to restore, each as the end of its range. Empty for all ranges.
+/// The tokens to restore, each given as the end of its key range. An empty set means the whole
+/// ring.
 fn scope(view: &RestoreView<'_>, restore: &DynomiteRestore) -> Result<BTreeSet<Token>, NoSource> {
     let spec = &restore.spec;
     let mut tokens: BTreeSet<Token> = spec.tokens.iter().copied().collect();
@@ -120,14 +124,14 @@ fn scope(view: &RestoreView<'_>, restore: &DynomiteRestore) -> Result<BTreeSet<T
     tokens.into_iter().map(end).collect()
 }
 
-/// The newest RDB format that a store is known to read. If it turns out to read only older formats,
-/// it rejects the data and the ring rolls back.
+/// The newest RDB format that a store is known to read. If that turns out to be wrong, the store
+/// rejects the data and the restore rolls back.
 fn reads(store: &StoreFacts) -> Version {
     store.release().format()
 }
 
-/// The newest RDB format that both stores read. Neither may cover the other while a ring switches
-/// between Redis and Valkey.
+/// The newest RDB format that both stores read. While a ring switches between Redis and Valkey,
+/// each store may have a format that the other cannot read.
 fn read_by_both(one: Version, other: Version) -> Version {
     if one.covers(other) {
         other

@@ -1,6 +1,6 @@
-//! Finds the data to restore, and splits it into the parts that each token loads. A bucket task of
-//! the snapshot crate chooses the backup for a time, an id or `latest`. That crate's `fit` checks
-//! whether the backup fits the ring.
+//! Finds the data to restore, and splits it into the parts that each token loads. The crate
+//! `dynomite_snapshot` searches the bucket for the backup that matches a time, an id or `latest`.
+//! Its module `fit` checks whether that backup fits the ring.
 
 use dynomite_api::Token;
 use dynomite_api::contract::{BackupPlace, RestorePart, RestoredDatabases, TokenRange};
@@ -32,9 +32,9 @@ const SKIPPED: usize = 10;
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Source {
     pub(crate) place: BackupPlace,
-    /// The name of the backup's directory, or a name for the files.
+    /// The name of the backup's directory. For plain RDB files, a description of those files.
     pub(crate) id: String,
-    /// The prefix of the backup's objects in the bucket; empty for files without a manifest.
+    /// The prefix of the backup's objects in the bucket. It is empty for plain RDB files.
     pub(crate) directory: String,
     pub(crate) files: Vec<RestoreFileStatus>,
     /// The time of the data, if known. The data contains no later writes.
@@ -42,15 +42,16 @@ pub(crate) struct Source {
     pub(crate) loads: Vec<TokenLoad>,
     /// How many keys are in databases that clients cannot select.
     pub(crate) unreachable: u64,
-    /// Newer backups that are damaged or incomplete.
+    /// Newer backups that the search has skipped, because they are damaged or incomplete.
     pub(crate) skipped: Vec<String>,
-    /// The newest older backup with no known damage; empty if there is none.
+    /// The next older backup with no known damage, to suggest if this one fails. Empty if there is
+    /// none.
     pub(crate) older: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TokenLoad {
-    /// The [`PlannedLoad::token`].
+    /// The token that loads these parts. See [`PlannedLoad::token`].
     pub(crate) token: Token,
     pub(crate) parts: Vec<RestorePart>,
     pub(crate) keep: Option<TokenRange>,
@@ -58,8 +59,8 @@ pub(crate) struct TokenLoad {
 }
 
 impl Source {
-    /// Serialises what a token loads, for the status. Later passes then need not read the bucket
-    /// again.
+    /// Serialises what a token loads, to be saved in the restore's status. Later reconciles then
+    /// need not read the bucket again.
     pub(crate) fn pin(&self, load: &TokenLoad) -> String {
         let pinned = Pinned {
             place: self.place.public(),
@@ -78,9 +79,10 @@ pub(crate) enum NoSource {
     Pending(String),
     /// The ring is changing to the backup's hash tag, with this message.
     TakesHashTag(String),
-    /// Some stores are too old to read the data, and a pending roll will upgrade them.
+    /// Some stores are too old to read the data, and a pending rolling restart will upgrade them.
     AwaitsRoll(String),
-    /// The archive is still being replayed into a derived backup, which has its own timeouts.
+    /// The backup for a point-in-time restore is still being computed from the archived writes.
+    /// That work has its own timeouts.
     Replays(String),
     /// The search has failed, with this reason and message.
     Never(String, String),
@@ -138,7 +140,7 @@ pub(crate) fn source(
     take_hash_tag(view, manifest.ring.hash_tag.as_deref(), step)?;
     let target_ring = target_ring(view, restore)?;
     let plan = fits(&manifest, &target_ring).map_err(|misfits| does_not_fit(view, &misfits))?;
-    // Sidecars of older releases reject an entry that has a position in the log.
+    // Omit each snapshot's log position, because sidecars of older releases reject that field.
     for snapshot in &mut manifest.snapshots {
         snapshot.log = None;
     }
@@ -183,7 +185,7 @@ pub(super) fn does_not_fit(view: &RestoreView<'_>, misfits: &[Misfit]) -> NoSour
     }
 }
 
-/// The range that a token owns in a ring.
+/// The key range that the token `own` has in a ring with these tokens.
 pub(super) fn range(own: FitToken, ring: &[FitToken]) -> TokenRange {
     let mut tokens: Vec<Token> = ring.iter().map(|token| Token(token.0)).collect();
     tokens.sort_unstable();
@@ -240,7 +242,8 @@ fn search(
     }
 }
 
-/// Runs a bucket task for a restore, and returns its output once it has succeeded.
+/// Has a node run a task against the bucket for a restore. Returns the task's output once it has
+/// succeeded.
 pub(super) fn run<'a>(
     view: &RestoreView<'a>,
     place: &BackupPlace,

@@ -1,5 +1,6 @@
-//! The phase Staging: one node of each token downloads and verifies the backup while the ring still
-//! serves. This module chooses that node, tracks its reports, and retries.
+//! Runs the phase Staging of a restore. One node of each token *stages* the backup: it downloads
+//! and verifies the backup while the ring still serves. This module chooses that node, tracks its
+//! reports, and retries.
 
 use dynomite_api::contract::{RestoreReport, RestoreState};
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase, RestoreTokenStatus};
@@ -29,8 +30,8 @@ pub(super) fn stage(
         }
         token.not_before = None;
         if !token.pod_uid.is_empty() && loader(view, token).is_none() {
-            // Count this as a failure. The download itself may have got the pod evicted, and
-            // unlimited retries would then evict one replica after the other.
+            // Count the lost pod as a failure. The download itself may have got the pod evicted,
+            // and unlimited retries would then evict one replica after the other.
             token.failures += 1;
             let message = "the node lost its pod or its data while it staged the backup: look for \
                            an eviction or a lack of memory";
@@ -81,7 +82,7 @@ pub(super) fn stage(
     status.set_phase(RestorePhase::Staging, reason, &message, view.now);
 }
 
-/// Ends an attempt to stage that makes no progress.
+/// Ends a download attempt that makes no progress.
 fn limit_staging(
     view: &RestoreView<'_>,
     store: &str,
@@ -117,7 +118,7 @@ fn limit_staging(
     again(token, reason, &format!("{stalled}: {why}"), view.now);
 }
 
-/// A message that names its token and node.
+/// Prefixes `message` with the token and its node.
 pub(super) fn about(token: &RestoreTokenStatus, message: &str) -> String {
     format!("token {} on node {}: {message}", token.token, token.node)
 }
@@ -139,7 +140,7 @@ pub(super) fn token_messages(status: &DynomiteRestoreStatus) -> String {
     all.join("; ")
 }
 
-/// The state of the node that is to load a token.
+/// The state of the node that is to load the backup for a token.
 enum Loader {
     Answers,
     /// The node is unreachable at the moment.
@@ -149,7 +150,7 @@ enum Loader {
     None,
 }
 
-/// The node that was chosen for a token, if it can still load.
+/// The node that was chosen to load the backup for a token, if it is still suitable.
 fn loader<'a>(view: &RestoreView<'a>, token: &RestoreTokenStatus) -> Option<&'a Node<'a>> {
     view.chosen_node(token).filter(|node| suits(view, node))
 }
@@ -196,7 +197,8 @@ fn keep_or_choose(view: &RestoreView<'_>, token: &mut RestoreTokenStatus) -> Loa
     }
 }
 
-/// The report of a token's node for this restore and attempt.
+/// The report of the node that loads a token's backup, if the report is about this restore and
+/// attempt.
 pub(super) fn report_of<'a>(
     view: &'a RestoreView<'_>,
     restore: &str,
@@ -266,7 +268,7 @@ fn staged(
             token.failures += if *retry { 1 } else { FAILURES_MAX };
             again(token, reason, message, now);
         }
-        // These states cannot occur, because the node was only told to stage.
+        // These states cannot occur, because the node was only told to download the backup.
         RestoreState::Saving
         | RestoreState::Loading
         | RestoreState::Loaded { .. }
@@ -280,8 +282,8 @@ fn again(token: &mut RestoreTokenStatus, reason: &str, message: &str, now: Times
     reason.clone_into(&mut token.reason);
     token.enter(TokenState::Waiting);
     message.clone_into(&mut token.message);
-    // Clear the pod UID, so that no pod is told to stage during the backoff. The status keeps the
-    // name of the failed node.
+    // Clear the pod UID, so that no pod is told to download during the backoff. The status keeps
+    // the name of the failed node.
     token.pod_uid.clear();
     token.not_before = Some(retries::end_of_backoff(
         token.failures.saturating_sub(1),
@@ -289,7 +291,7 @@ fn again(token: &mut RestoreTokenStatus, reason: &str, message: &str, now: Times
     ));
 }
 
-/// Whether every chosen node still has its staged data.
+/// Whether every node that is to load the backup still has its download.
 pub(super) fn still_staged(
     view: &RestoreView<'_>,
     restore: &DynomiteRestore,
@@ -305,8 +307,8 @@ pub(super) fn still_staged(
             all = false;
             continue;
         };
-        // An unreachable node may still have its staged data. The hold waits for it, as for every
-        // node that is not known to be idle.
+        // Assume that an unreachable node still has its download. The phase Holding waits for that
+        // node anyway, because it is not known to be idle.
         let Ok(report) = &node.report else { continue };
         let report = report.restore.as_ref();
         let staged = report.is_some_and(|report| {
@@ -323,8 +325,8 @@ pub(super) fn still_staged(
     all
 }
 
-/// Whether a node loads straight from the bucket, without downloading first. Only the first attempt
-/// in a new ring does, where a failed load destroys no data.
+/// Whether a node loads the backup straight from the bucket, without downloading it first. That
+/// happens only on the first attempt in a new ring, where a failed load destroys no data.
 pub(super) fn skips_staging(view: &RestoreView<'_>, token: &RestoreTokenStatus) -> bool {
     view.ring.served_since.is_none() && token.attempt == 0
 }

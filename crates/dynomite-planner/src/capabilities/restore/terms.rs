@@ -1,5 +1,5 @@
-//! The part of each node's desired document that a restore sets: whether the node stops serving,
-//! what it loads, which proof it discards, and which donors it may copy.
+//! Computes the part of each node's configuration that a restore sets: whether the node stops
+//! serving, what it loads, which proof it discards, and which donors it may copy.
 
 use dynomite_api::contract::{
     Distrust, Hold, HoldStore, NodePhase, NodeReport, REASON_HELD, REASON_OPENING, RestoreGoal,
@@ -20,24 +20,24 @@ use crate::ring::{Node, Ring};
 use crate::turns::restore_mark::uid;
 use crate::turns::restores::phase;
 
-/// The settings that a restore puts into a node's desired document.
+/// The settings that a restore puts into a node's configuration.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Terms {
-    /// Whether the restore alone decides what happens to the node's data. Grants to use local data
-    /// and comparisons of replicas are suspended then.
+    /// Whether the restore alone decides what happens to the node's data. The operator then starts
+    /// no comparison of replicas, and does not permit the node to serve its local data.
     pub(crate) decides: bool,
     pub(crate) hold: Option<Hold>,
     pub(crate) order: Option<RestoreOrder>,
     pub(crate) distrust: Option<Distrust>,
     /// The names of the allowed donors. `None` allows any node.
     pub(crate) donors: Option<Vec<String>>,
-    /// Whether the data on the node's volume may still be accepted as complete: by an
-    /// administrator, or because it is the only copy.
+    /// Whether the data on the node's volume may still be declared complete, either by an
+    /// administrator or because it is the only copy.
     pub(crate) may_accept: bool,
 }
 
 /// The settings of the active restore for a node. `None` if they are unknown, in which case the
-/// node's document is left unchanged.
+/// node's configuration is left unchanged.
 pub(crate) fn terms(view: &RestoreView<'_>, node: &Node<'_>, report: &NodeReport) -> Option<Terms> {
     let active = view
         .underway
@@ -88,7 +88,8 @@ pub(crate) fn terms(view: &RestoreView<'_>, node: &Node<'_>, report: &NodeReport
         drops: None,
     };
     match phase {
-        // Use the recorded proof, not the report: a restarted sidecar may find its old proof later.
+        // Revoke the proof that was recorded before the load, not the one that the node reports
+        // now. A restarted sidecar may find its old proof again later.
         RestorePhase::Leveling => {
             let why = "another node has loaded the backup that replaces it";
             terms.distrust = written(status, node).map(|since| distrust(since, why));
@@ -125,7 +126,8 @@ pub(crate) fn left_held(ring: &Ring<'_>, node: &Node<'_>, report: &NodeReport) -
     })
 }
 
-/// What a node is told to do in this phase: stage, load or revert. `None` if it has nothing to do.
+/// What a node is told to do in this phase of a restore: download the backup, load it, or return to
+/// its old data. `None` if it has nothing to do.
 fn goal(
     ring: &Ring<'_>,
     status: &DynomiteRestoreStatus,
@@ -136,7 +138,8 @@ fn goal(
     match phase {
         RestorePhase::Staging | RestorePhase::Holding => Some(RestoreGoal::Stage),
         RestorePhase::Loading => Some(RestoreGoal::Load),
-        // Once the token is loaded, its node needs no instruction and no access to the bucket.
+        // Send no instruction once the token is loaded, so that its node needs no further access to
+        // the bucket.
         RestorePhase::Leveling => {
             let done = matches!(token.state(), TokenState::Loaded | TokenState::Lost);
             (!done).then_some(RestoreGoal::Load)

@@ -1,5 +1,5 @@
-//! Restores of a simulated ring: the instructions to the nodes, their sequence, and the final data
-//! of every node.
+//! Tests restores of a simulated ring: the instructions to the nodes, their sequence, and the final
+//! data of every node.
 
 mod annotation;
 mod commit_point;
@@ -42,7 +42,7 @@ use crate::turns::restores;
 const NAME: &str = "back-to-monday";
 const DIRECTORY: &str = "data/ring/cluster-uid/20260101T000500Z-00000000000000aa-monday/";
 
-/// Fails a running load because its store has exited.
+/// Simulates that a node's store exits, which fails a running load of the backup.
 pub(crate) fn store_ended(life: &mut Life) {
     let Some(report) = &mut life.restore else {
         return;
@@ -64,7 +64,7 @@ fn failed(reason: &str, message: &str, retry: bool, touched: bool) -> RestoreSta
     }
 }
 
-/// How a node's simulated load turns out.
+/// The outcome to simulate when a node downloads and loads a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Goes {
     Well,
@@ -159,7 +159,7 @@ pub(crate) fn live(life: &mut Life, desired: &NodeDesired, goes: Goes, now: Time
             life.restore = report(RestoreState::Reverted);
             true
         }
-        // After a failed load, the node stays unproven until its next instruction.
+        // After a failed load, the node has no proof until it gets its next instruction.
         (RestoreGoal::Load, Some(RestoreState::Failed { .. })) => true,
         _ => false,
     }
@@ -176,7 +176,8 @@ fn has_own_data(life: &Life, desired: &NodeDesired) -> bool {
     (life.proof.is_some() || kept) && !loads
 }
 
-/// Begins a load. Until it ends, the node's data is neither old nor new.
+/// Simulates the start of loading a backup. Until the load ends, the node's data is neither old nor
+/// new.
 fn begin(life: &mut Life) {
     life.proof = None;
     life.before = false;
@@ -215,7 +216,7 @@ fn manifest(world: &FakeCluster) -> String {
     manifest.to_string()
 }
 
-/// Stores a manifest and its objects.
+/// Puts a backup into the fake bucket: its manifest, and the snapshots that the manifest lists.
 fn lay(world: &mut FakeCluster, directory: &str, text: String) {
     let manifest: serde_json::Value = serde_json::from_str(&text).expect("JSON");
     let objects = &mut world.storage.objects;
@@ -226,7 +227,7 @@ fn lay(world: &mut FakeCluster, directory: &str, text: String) {
     objects.insert(format!("{directory}manifest.json"), text);
 }
 
-/// A ring that serves old data, a backup, and a new restore of that backup.
+/// Creates a ring that serves old data, with a backup and a new restore of that backup.
 fn asked(racks: usize, nodes: u32) -> FakeCluster {
     asked_of(resource(racks, nodes))
 }
@@ -488,7 +489,7 @@ fn a_backup_is_found_by_its_name_by_the_time_and_as_the_newest() {
             json!({"asOf": "2026-01-01T00:06:00Z"}),
             RestorePhase::Completed,
         ),
-        // At this time the backup was still running, so it does not match.
+        // At this time the backup was still running, so `asOf` finds no backup.
         (
             json!({"asOf": "2026-01-01T00:05:20Z"}),
             RestorePhase::Failed,

@@ -1,4 +1,4 @@
-//! The state of a token in a restore. The status keeps it as text.
+//! Defines the states that a token goes through in a restore. The status stores them as text.
 
 use dynomite_api::crd::{DynomiteRestoreStatus, RestoreTokenStatus};
 
@@ -10,7 +10,7 @@ pub(super) enum TokenState {
     Saving,
     Loading,
     Loaded,
-    /// The token was loaded, and no node has its new data any more.
+    /// The backup was loaded for this token, but no node has the restored data any more.
     Lost,
     Reverted,
     Failed,
@@ -37,7 +37,7 @@ impl TokenState {
 }
 
 pub(super) trait Stateful {
-    /// An unknown name counts as `Waiting`.
+    /// Parses the state from the status. An unknown name counts as `Waiting`.
     fn state(&self) -> TokenState;
 
     /// Sets the state. A new state counts as progress, so it restarts the timeout.

@@ -1,6 +1,6 @@
-//! Makes a restore reversible. Once the ring has stopped serving, waits until the archive has its
-//! last writes. Then finds the undo time: a point-in-time restore to that time brings back the data
-//! from before the restore.
+//! Makes a restore reversible. Once the ring has stopped serving, the restore waits until the last
+//! writes are uploaded to the archive. It then finds the *undo time*: a point-in-time restore to
+//! that time brings back the data from before this restore.
 //!
 //! ```text
 //!  token 1  ──write──write─┤·········┊    The tokens stop at different times, and a window ends with
@@ -8,9 +8,10 @@
 //!                                undo time
 //! ```
 //!
-//! Each token's archived writes form a chain, and the chain's head in the bucket says up to which
-//! time it is complete. Only the operator knows that no replica of token 1 has written since its
-//! chain ended. So the operator extends each head to the undo time.
+//! Each token's archived writes form a *chain*. The chain's *head* is an object in the bucket that
+//! says up to which time the chain is complete. A *window* is a period that all chains cover. Only
+//! the operator knows that no replica of token 1 has written since its chain ended. So the operator
+//! extends each head to the undo time.
 
 use dynomite_api::Token;
 use dynomite_api::contract::{BucketAction, BucketAnswer, ChainEnd};
@@ -36,11 +37,12 @@ const HEAD_UPDATE_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
 /// A serving leader writes a timestamp to its log every second. So a chain that ends more than this
 /// long before the ring stopped serving is broken.
 const BROKEN_CHAIN_THRESHOLD: SignedDuration = SignedDuration::from_secs(10);
-/// The last timestamp in a chain lies this far after the chain's `until`.
+/// The last timestamp in a chain of archived writes lies this far after the time up to which the
+/// chain is complete (its `until`).
 const LAST_STAMP_MARGIN: SignedDuration = SignedDuration::from_millis(1);
 
-/// Whether a ring that has stopped serving must still wait for the archive before it loads. Records
-/// the undo time.
+/// Whether a restore must still wait for the ring's last writes to be archived before it loads the
+/// backup. Also records the time to which a later restore can go back to undo this one.
 pub(super) fn awaits_archive(
     view: &RestoreView<'_>,
     restore: &DynomiteRestore,
@@ -64,8 +66,8 @@ pub(super) fn awaits_archive(
     let times = || ends.iter().map(|(_, end)| end.until);
     let reaches_hold = (times().min().zip(status.held_at.as_ref()))
         .is_some_and(|(until, held)| held.0.duration_since(until) <= BROKEN_CHAIN_THRESHOLD);
-    // All replicas must have uploaded everything: a replica that is down may have committed writes
-    // that the others do not know about.
+    // Require that all replicas have uploaded everything. A replica that is down may have committed
+    // writes that the others do not know about.
     if reaches_hold && nodes.iter().all(|it| is_drained(it) == Some(true)) {
         if let Ok(time) = status.undo_time.parse() {
             let open = ends
@@ -78,8 +80,8 @@ pub(super) fn awaits_archive(
             .max()
             .and_then(|it| it.checked_add(LAST_STAMP_MARGIN).ok())
         {
-            // Record the time before extending any head. Nodes report the extended heads, so
-            // computing it again would keep moving it.
+            // Record the undo time once, before the archived logs are extended to it. The nodes
+            // then report the extended ends, so computing the time again would keep moving it.
             status.undo_time = time.to_string();
         }
         if !limits::has_passed(&mut status.rested_at, HEAD_UPDATE_TIMEOUT, view.now) {
@@ -91,8 +93,8 @@ pub(super) fn awaits_archive(
     false
 }
 
-/// The end of each restored group's chain of archived writes. `None` unless these chains have an
-/// open window of restorable times.
+/// For each token that is being restored, where its archived writes end. `None` unless the ring can
+/// currently be restored up to the present.
 fn chain_ends<'a>(
     view: &RestoreView<'a>,
     status: &DynomiteRestoreStatus,
@@ -102,7 +104,8 @@ fn chain_ends<'a>(
     status.tokens.iter().map(|it| end(it.token)).collect()
 }
 
-/// Extends a chain's head to `time`. Returns `Some` once the bucket has the new head.
+/// Marks a token's archived writes as complete up to `time`, by rewriting the object (the *head*)
+/// that describes them. Returns `Some` once the bucket has the new object.
 fn extend(
     view: &RestoreView<'_>,
     store: &str,
@@ -136,13 +139,15 @@ fn extend(
     (*run(view, &place, put, step).ok()? == TaskOutput::Answer(BucketAnswer::Done)).then_some(())
 }
 
-/// Forgets the undo time when the ring returns to service, because clients will write again.
+/// Clears the time for undoing the restore when the ring returns to service, because clients will
+/// write again.
 pub(super) fn forget(status: &mut DynomiteRestoreStatus) {
     status.rested_at = None;
     status.undo_time.clear();
 }
 
-/// The name of a derived backup whose replay failed on damage that an undo would also run into.
+/// The name of a `DynomiteBackup` that failed to replay the archive, if undoing this restore would
+/// run into the same damage.
 pub(super) fn obstacle<'a>(view: &RestoreView<'a>) -> Option<&'a str> {
     let view = BackupView::new(
         view.cluster,
@@ -155,8 +160,8 @@ pub(super) fn obstacle<'a>(view: &RestoreView<'a>) -> Option<&'a str> {
     (!failed.has_later_base(&view)).then_some(failed.name)
 }
 
-/// Clears the undo time if restoring to it would replay a damaged part of the archive. Returns a
-/// message that still gives the time, which works once the damage is repaired.
+/// Clears the time for undoing the restore, if going back to it would replay a damaged part of the
+/// archive. Returns a message that still gives the time, which works once the damage is repaired.
 pub(super) fn retract(
     view: &RestoreView<'_>,
     status: &mut DynomiteRestoreStatus,
@@ -170,7 +175,8 @@ pub(super) fn retract(
     ))
 }
 
-/// The sentence about undoing a completed restore, in a ring with an archive.
+/// The sentence for the status message that explains how to undo a completed restore. `None` if the
+/// ring does not archive its writes.
 pub(super) fn advice(restore: &DynomiteRestore, status: &DynomiteRestoreStatus) -> Option<String> {
     let (spec, time) = (&restore.spec, &status.undo_time);
     let scope = if spec.tokens.is_empty() && spec.nodes.is_empty() {

@@ -1,5 +1,5 @@
-//! Decides whether a pod is evicted, subject to its disruption budget, or deleted directly. The
-//! roll and `replacement` both remove pods this way.
+//! Decides whether a pod is evicted, subject to its PodDisruptionBudget, or deleted directly.
+//! Rolling restarts and node replacements both remove pods this way.
 
 use jiff::SignedDuration;
 
@@ -8,13 +8,17 @@ use crate::reason;
 use crate::ring::Node;
 use crate::wait::Notice;
 
-/// The backoff before an eviction that a disruption budget has refused is retried.
+/// The backoff before retrying an eviction that a PodDisruptionBudget has refused.
 const EVICTION_BACKOFF: SignedDuration = SignedDuration::from_secs(2);
 
-/// Evicts a node's pod, provided that it has not changed since it was observed. Two kinds of pod
-/// are deleted directly, because their budget would block the repair. One is a pod that is not
-/// ready, which the budget of a memory-only ring protects from drains. The other is a replica that
-/// cannot vote for a leader yet, for which the budget allows no disruption.
+/// Evicts a node's pod, provided that it has not changed since it was observed.
+///
+/// Two kinds of pod are deleted directly, because their PodDisruptionBudget could block the
+/// eviction for ever:
+///
+/// - A pod that is not ready. In a ring without volumes, the budget protects even such pods from
+///   drains.
+/// - A replica that cannot vote for a leader yet. Its budget allows no disruption.
 pub(crate) fn evict_or_delete(node: &Node<'_>) -> Action {
     let metadata = node.pod.map(|pod| &pod.metadata);
     let eviction = Action::Evict {
@@ -30,7 +34,7 @@ pub(crate) fn evict_or_delete(node: &Node<'_>) -> Action {
     }
 }
 
-/// Whether the eviction may be tried now. After a disruption budget has refused it, this is false
+/// Whether the eviction may be tried now. After a PodDisruptionBudget has refused it, this is false
 /// until the backoff has passed.
 pub(crate) fn budgets_allow_attempt(pass: &Pass<'_>, step: &mut Step, node: &Node<'_>) -> bool {
     let refused = pass.observed.replies.evictions.get(&node.name);

@@ -1,5 +1,5 @@
-//! Checks a changed image before it reaches the `StatefulSet`s: it must be possible to pull it, it
-//! must have the modules, and its store must be able to read the ring's data.
+//! Checks a changed image before it reaches the `StatefulSet`s. The image must be pullable, must
+//! contain the requested Redis modules, and must have a store that can read the ring's data.
 //!
 //! An image's tag does not reliably give its version. The version comes from a node that runs the
 //! image, or else from a small check pod that runs it once.
@@ -26,8 +26,8 @@ const OLD_SIDECAR_FORMAT: Format = Format::Redis(12);
 enum CheckResult {
     Pending,
     Store(Release),
-    /// The programs start. Their version does not matter, because this kind of store keeps no
-    /// files.
+    /// The programs in the images start. Their version does not matter, because this kind of store
+    /// keeps no files.
     Starts,
     /// The images are refused, with this reason and message.
     Refused(&'static str, String),
@@ -107,7 +107,8 @@ pub(crate) fn accepts(pass: &Pass<'_>, step: &mut Step) -> bool {
             ),
         ),
         CheckResult::Refused(reason, message) => (reason, message),
-        // With one rack, an unchecked bad image would take down the only replica.
+        // Refuse an unchecked image in a ring with one rack, because a bad image would take down
+        // the only replica.
         CheckResult::Impossible(why)
             if !is_first && cluster.racks.len() == 1 && !cluster.skips_checks() =>
         {
@@ -163,9 +164,9 @@ fn precedes_first_pods(pass: &Pass<'_>) -> bool {
             .all(|node| node.set.is_none() && node.pod.is_none())
 }
 
-/// Whether changed images should be checked first. A ring that has never served, or that is down
-/// with its present images, needs new images at once. The check is also skipped if an admission
-/// policy rewrites images, because those always differ from the spec.
+/// Whether changed images should be checked before the pods get them. A ring that has never served,
+/// or that is down with its present images, needs new images at once. The check is also skipped if
+/// an admission policy rewrites images, because they then always differ from the spec.
 fn is_worth_checking(pass: &Pass<'_>) -> bool {
     let nodes = || pass.ring.all();
     let is_kept_down = !nodes().any(Node::may_serve) && nodes().any(Node::cannot_serve);
@@ -259,8 +260,8 @@ fn read(pass: &Pass<'_>, pod: &Pod, step: &mut Step) -> CheckResult {
     }
 }
 
-/// Refuses a store whose format the ring's old sidecars cannot handle. Changing the store image
-/// does not upgrade the sidecars until an administrator approves that.
+/// Refuses a store version whose RDB format the ring's old sidecars cannot handle. Changing the
+/// store image does not upgrade the sidecars until an administrator approves that.
 fn suits_the_sidecars(pass: &Pass<'_>, store: Release) -> Result<(), String> {
     let cluster = pass.cluster;
     let nodes = || pass.ring.nodes.iter();
@@ -309,8 +310,8 @@ fn reads_the_data(pass: &Pass<'_>, store: Release) -> Result<(), String> {
         let mut unreadable = writers
             .iter()
             .filter_map(|writer| store.reads(*writer).err());
-        // Tolerate one replica with newer data, so that an upgrade can be reverted after its first
-        // pod: that replica copies an old replica again.
+        // Tolerate one replica with data in a newer format, so that an upgrade can be reverted
+        // after its first pod. That replica then copies the data from an old replica.
         if let Some(error) = unreadable.nth(usize::from(writers.len() > 1)) {
             return Err(error.to_string());
         }

@@ -1,4 +1,5 @@
-//! Rolls outdated pods: one at a time, rack by rack, and only when the ring can spare the pod.
+//! Replaces outdated pods in a rolling restart (a *roll*): one at a time, rack by rack, and only
+//! when the ring can spare the pod.
 //!
 //! A pod is outdated if its template has changed, a restart was requested, or it runs with older
 //! settings. The annotation `dynomite.io/skip-checks` exempts one generation of the spec from the
@@ -28,7 +29,7 @@ use crate::{reason, safety};
 use eviction::{budgets_allow_attempt, evict_or_delete};
 use pod_resources::{Fit, revision};
 
-/// Replaces at most one pod in a pass.
+/// Replaces at most one outdated pod per reconcile.
 ///
 /// Outdated pods that are broken are deleted first and at once: they serve no clients, and the
 /// StatefulSet never replaces them.
@@ -56,8 +57,9 @@ pub(crate) fn roll(pass: &Pass<'_>) -> Step {
         replace(&mut step, broken, &format!("{why}, and does not run"));
         return step;
     }
-    // While a rescale moves a range, replace only pods that are not ready, because restarting a
-    // leader would abort the move. The roll continues before the next move.
+    // While a rescale migrates a key range, replace only pods that are not ready, because
+    // restarting a leader would abort the migration. The other pods are replaced before the next
+    // range is migrated.
     if pass.underway.moves_range() {
         outdated.retain(|(node, _)| !node.ready());
     }
@@ -108,8 +110,8 @@ fn replace(step: &mut Step, node: &Node<'_>, why: &str) {
     }
 }
 
-/// Evicts a pod that may be serving. An eviction respects the disruption budgets, which protects
-/// against a drain that takes down another replica at the same moment.
+/// Evicts a pod that may be serving. An eviction respects the `PodDisruptionBudgets`, so a drain
+/// cannot take down another replica at the same moment.
 fn evict(
     pass: &Pass<'_>,
     step: &mut Step,
@@ -142,12 +144,12 @@ fn is_outdated(pass: &Pass<'_>, node: &Node<'_>) -> Option<String> {
     }
 }
 
-/// Whether a pod of the newest revision runs with older settings, because it started from the
-/// desired document that was saved on its volume.
+/// Whether a pod of the newest revision runs with older settings. That happens if it started from
+/// an outdated configuration that was saved on its volume.
 fn runs_older_settings(cluster: &Cluster, node: &Node<'_>) -> bool {
     node.heard().is_some_and(|report| {
-        // Both processes must be running. For a stopped process, the report describes its last run,
-        // in a previous pod.
+        // Trust the report only while both processes run. For a stopped process, it describes the
+        // last run, in a previous pod.
         let runs = report.store_process.running && report.engine_process.running;
         runs && settings::restart_is_decided(cluster, &report.restart_required)
     })
@@ -381,7 +383,7 @@ mod tests {
         assert_eq!(world.reasons(), ["WouldLoseData"]);
     }
 
-    /// Settled, then changed so that every pod is to be replaced.
+    /// A ring whose spec was just changed so that every pod must be replaced.
     fn about_to_roll() -> FakeCluster {
         let mut world = FakeCluster::settled(3, 1);
         change(&mut world);

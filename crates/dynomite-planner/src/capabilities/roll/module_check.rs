@@ -1,4 +1,4 @@
-//! The part of the image check that concerns modules.
+//! Checks that the ring and a changed store image support the Redis modules in the spec.
 
 use dynomite_api::annotations::ANNOTATION_UPDATE_IMAGES;
 use dynomite_protocol::store::{Module, ModuleFile, Release, log};
@@ -9,11 +9,11 @@ use crate::observed::pod_status;
 use crate::plan::Pass;
 use crate::ring::{Feature, Ring, home};
 
-/// The fewest bytes to which the kubelet truncates a container's termination log: its share of 12
-/// KiB in a pod with twelve containers.
+/// The shortest length in bytes to which the kubelet may truncate a container's termination log.
+/// All containers of a pod share 12 KiB, and this assumes twelve containers.
 const SHORTEST_CUT: usize = 1024;
 
-/// Why the ring cannot get the spec's modules, even if the image has them.
+/// Why the ring cannot get the Redis modules in the spec, even if the image has them.
 pub(super) fn obstacle(pass: &Pass<'_>) -> Option<String> {
     let (cluster, ring) = (pass.cluster, pass.ring);
     let has_search = ring.modules.set().has(Module::Search);
@@ -52,8 +52,9 @@ pub(super) fn obstacle(pass: &Pass<'_>) -> Option<String> {
     ))
 }
 
-/// What keeps the ring from getting Search, although its spec allows it: several nodes per rack,
-/// keys in other databases, or local writes.
+/// Why the ring cannot get the module Search although its spec allows it. It may still have several
+/// nodes per rack, keys outside database 0, or writes that are acknowledged outside the home
+/// datacenter.
 fn obstacle_to_search(ring: &Ring<'_>) -> Option<String> {
     ring.node_lacking([Module::Search].into_iter().collect())?;
     if ring.tokens.by_ordinal.len() > 1 {
@@ -79,8 +80,8 @@ fn obstacle_to_search(ring: &Ring<'_>) -> Option<String> {
     })
 }
 
-/// Whether the check pod has tried to load all modules. Fails if a module is missing from the
-/// image.
+/// Whether the pod that checks a new image has tried to load all modules. Fails if a module is
+/// missing from the image.
 pub(super) fn are_tried(pass: &Pass<'_>, pod: &Pod) -> Result<bool, String> {
     for file in pass.ring.modules.files() {
         let end = |(name, _): (String, _)| pod_status::state(pod, &name)?.terminated.as_ref();
@@ -95,9 +96,9 @@ pub(super) fn are_tried(pass: &Pass<'_>, pod: &Pod) -> Result<bool, String> {
     Ok(true)
 }
 
-/// Whether a log shows that the module loaded, or was truncated before it could. The kubelet shares
-/// 12 KiB among the logs of all containers, and keeps their beginnings. A store exits after a few
-/// lines if the module's file is missing, so a truncated log means that the module runs.
+/// Whether a store's log shows that the module loaded, or may have loaded. The kubelet keeps only
+/// the beginning of a long log. If the module's file is missing, the store exits after a few lines.
+/// So a log that is long enough to be truncated counts as success.
 fn may_have_loaded(log: &str, module: Module) -> bool {
     let is_cut = log.len() >= SHORTEST_CUT && !log::rejects_module(log, "");
     log::loaded_module(log).map_or(is_cut, |it| it == module)
@@ -115,7 +116,7 @@ fn lacking(pass: &Pass<'_>, file: &ModuleFile) -> String {
     )
 }
 
-/// Whether the modules allow a change to this store.
+/// Succeeds if the ring's Redis modules allow a change to this store version.
 pub(super) fn suit(pass: &Pass<'_>, store: Release) -> Result<(), String> {
     let (ring, next) = (pass.ring, pass.ring.modules.set());
     next.iter()

@@ -1,5 +1,5 @@
-//! This ring's end of the links to other datacenters: the gateway's address, and the Secret that
-//! publishes it.
+//! Finds the address of the gateway through which other datacenters reach this ring, and publishes
+//! it in the ring's link Secret.
 
 use dynomite_api::annotations::LABEL_RACK;
 use dynomite_api::contract::PORT_SECURE;
@@ -14,11 +14,11 @@ use crate::reason;
 use crate::spec::{ObjectKind, SourceName};
 use crate::wait::Notice;
 
-/// How long before the ring's CA is renewed the status announces the renewal.
+/// The status announces the renewal of the ring's CA this long in advance.
 const RENEWAL_NOTICE_WINDOW: SignedDuration = SignedDuration::from_hours(30 * 24);
 
 pub(super) fn publish(pass: &Pass<'_>, sources: &AccessSources, step: &mut Step) {
-    // Provisioning reports a missing or damaged CA.
+    // Return silently if the CA is missing or damaged, because the provisioning step reports that.
     let ca = pass.observed.ca_secret.known().and_then(Option::as_ref);
     let Some((ca, renewal)) = ca.and_then(|ca| Some((ca, ca.ca_renewal?))) else {
         return;
@@ -119,7 +119,7 @@ pub(super) fn remove(pass: &Pass<'_>, step: &mut Step) {
     if let Some(service) = pass.observed.services.get(&pass.cluster.gateway_service())
         && owned_by(&service.metadata, &pass.cluster.id.uid)
         && service.metadata.deletion_timestamp.is_none()
-        // In a ring without a gateway, the Service of a rack may have the same name.
+        // Spare the Service of a rack, which may have the same name in a ring without a gateway.
         && !service.labels().contains_key(LABEL_RACK)
     {
         step.delete(

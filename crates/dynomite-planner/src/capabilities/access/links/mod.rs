@@ -1,12 +1,14 @@
-//! Links between the rings of several datacenters.
+//! Links the rings of several datacenters. Each ring publishes its address and CA in a *link
+//! Secret*, which an administrator copies to the other rings.
 //!
 //! ```text
 //! ring far:  `gateway` ──▶ Secret far-link ──(an admin copies it)──┐
 //! this ring: desired documents ◀── the record ◀── `secret` checks ◀┘
 //! ```
 //!
-//! The record is a Secret that keeps the last valid link to each datacenter. So a lost or damaged
-//! copy of a link Secret does not disconnect the datacenters.
+//! In the diagram, desired documents are the nodes' configuration. The record is a Secret that
+//! keeps the last valid link to each datacenter. So a lost or damaged copy of a link Secret does
+//! not disconnect the datacenters.
 
 mod gateway;
 mod secret;
@@ -26,19 +28,20 @@ use crate::ring::{Node, home};
 use crate::spec::SourceName;
 use crate::wait::{Notice, Weight};
 
-/// The key in the record's Secret. The number in it is the version of the format.
+/// The key of the entry in which a Secret records the last valid links. The number in the key is
+/// the version of the format.
 const RECORD_ENTRY: &str = "links-1.json";
 
-/// The current link to each datacenter: from the copy of its link Secret if that is valid, or else
-/// the last recorded link.
+/// The current link (address and CA) to each other datacenter. It comes from the copy of that
+/// datacenter's link Secret. If the copy is invalid, the last valid link is used.
 pub(crate) fn in_force(pass: &Pass<'_>) -> Vec<DatacenterLink> {
     let Some(sources) = &pass.observed.access else {
         return Vec::new();
     };
     let link = |(datacenter, name)| {
         let offered = offered(pass, sources, datacenter, &name).ok();
-        // A recorded link was checked against the ring map (which token owns which keys) of that
-        // time. A rescale changes the map, so the link cannot be reused.
+        // Do not reuse the last valid link during a rescale. It was checked against the old ring
+        // map (which token owns which keys), and the rescale changes that map.
         let is_outdated = placement::moves_keys(pass.ring)
             || placement::is_joining(pass.ring) && !is_home(pass, datacenter);
         offered.or_else(|| recorded(pass, sources, datacenter).filter(|_| !is_outdated))
@@ -64,8 +67,9 @@ pub(crate) fn for_node(
     }
 }
 
-/// Whether the nodes' desired documents can be built. While the record of links is unreadable, a
-/// document might omit a working link.
+/// Whether the links to other datacenters are known, so that the nodes' configuration can be built.
+/// While the Secret with the last valid links is unreadable, the configuration might omit a working
+/// link.
 pub(crate) fn are_known(pass: &Pass<'_>) -> bool {
     let sources = pass
         .observed
@@ -116,8 +120,8 @@ fn offered(
         .map_or(Ok(link), Err)
 }
 
-/// Why a link has to wait for a rescale, if it does. `theirs` is the ring map in the other ring's
-/// link Secret.
+/// Why the link to another datacenter has to wait for a rescale, if it does. `theirs` is the ring
+/// map (which token owns which keys) that the other ring has published.
 fn awaited_map(pass: &Pass<'_>, datacenter: &str, theirs: &str) -> Option<Notice> {
     let ring = pass.ring;
     let (weight, until) = if placement::moves_keys(ring) || theirs == placement::MOVING {
@@ -129,8 +133,9 @@ fn awaited_map(pass: &Pass<'_>, datacenter: &str, theirs: &str) -> Option<Notice
         placement::offered(pass.cluster, ring)?;
         (Weight::Waits, "this ring adopts that datacenter's ring map")
     } else if ring.home.is_followed() && theirs != placement::published(ring) {
-        // This is only a notice: two following datacenters exchange no writes. After the home has
-        // grown, they adopt its ring map one after the other, so their maps differ for a while.
+        // Report this only as information, because two datacenters that both follow the home
+        // exchange no writes. After the home has grown, they adopt its ring map one after the
+        // other, so their maps differ for a while.
         (
             Weight::Informs,
             "both rings have the home's ring map, and their link Secrets are copied again",
@@ -142,8 +147,8 @@ fn awaited_map(pass: &Pass<'_>, datacenter: &str, theirs: &str) -> Option<Notice
     Some(Notice::new(weight, reason::LINK_PENDING, message))
 }
 
-/// Publishes this ring's link Secret, records the links to the other datacenters, and reports
-/// problems with them.
+/// Publishes the Secret that other datacenters need to connect to this ring. Also saves the valid
+/// links to those datacenters, and reports problems with the links.
 pub(super) fn keep(pass: &Pass<'_>, sources: &AccessSources, step: &mut Step) {
     if !pass.cluster.has_gateway() {
         return gateway::remove(pass, step);
@@ -195,8 +200,8 @@ fn write_secret(
     }
 }
 
-/// The replicas in the home datacenter, as donors. Only one node of each token may copy from the
-/// home; for other nodes the list is empty.
+/// The donors in the home datacenter that `node` may copy from. Only one node of each token may
+/// copy from the home, so the list is empty for the other nodes.
 pub(crate) fn remote_donors(pass: &Pass<'_>, node: &Node<'_>) -> Vec<Donor> {
     let home = pass.ring.home.followed_by(node.token);
     let home = home.and_then(|id| pass.cluster.remote_name(id));
@@ -204,8 +209,8 @@ pub(crate) fn remote_donors(pass: &Pass<'_>, node: &Node<'_>) -> Vec<Donor> {
         return Vec::new();
     };
     let link = in_force(pass).into_iter().find(|it| it.datacenter == home);
-    // Without a link, still offer one donor, so that the node's attempt fails and reports the
-    // missing link.
+    // Offer one donor even if there is no link to the home, so that the node tries to copy, fails,
+    // and reports the missing link.
     let racks = link.map_or(1, |it| it.replicas);
     // Each token starts with a different rack of the home, to spread the load.
     (0..racks)

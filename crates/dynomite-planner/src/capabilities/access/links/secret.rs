@@ -1,7 +1,8 @@
-//! The entries of a link Secret, and the checks of another ring's Secret.
+//! Builds this ring's link Secret, which tells other datacenters how to connect, and validates the
+//! link Secrets of other rings.
 //!
-//! A spec can refer to any Secret of its namespace. So no message quotes an entry, which could leak
-//! an unrelated Secret.
+//! No error message quotes an entry. A spec can refer to any Secret of its namespace, so a quote
+//! could leak an unrelated Secret.
 
 use dynomite_api::contract::{DatacenterId, DatacenterLink, PORT_SECURE, is_unreachable};
 
@@ -13,7 +14,7 @@ use crate::spec::Cluster;
 use crate::spec::datacenters::{host_and_port, is_host};
 
 const FORMAT: &str = "1";
-/// The most racks that the schema allows.
+/// The most racks that the CRD's schema allows in a ring.
 const RACKS_MAX: usize = 16;
 
 pub(super) fn entries(
@@ -31,12 +32,13 @@ pub(super) fn entries(
         ("racks", cluster.racks.len().to_string()),
     ];
     entries.extend(placement(pass).map(|(key, text, _)| (key, text)));
-    // Some tools that copy Secrets drop or refuse an empty entry.
+    // Leave out empty entries, because some tools that copy Secrets drop or refuse them.
     entries.retain(|(_, text)| !text.is_empty());
     entries
 }
 
-/// The entries that must be equal in linked rings, each with advice on how to fix a difference.
+/// The Secret's entries that decide which node owns a key. They must be equal in linked rings, so
+/// each comes with advice on how to fix a difference.
 fn placement(pass: &Pass<'_>) -> [(&'static str, String, &'static str); 3] {
     [
         (
@@ -57,8 +59,8 @@ fn placement(pass: &Pass<'_>) -> [(&'static str, String, &'static str); 3] {
     ]
 }
 
-/// Parses the address of a gateway. Only an IP address is checked here: for a host name, the
-/// sidecars check the addresses that it resolves to.
+/// Parses the address of a datacenter's gateway, and rejects an IP address that leads to no other
+/// machine. For a host name, the sidecars make that check when they resolve it.
 pub(super) fn address(text: &str, default_port: u16) -> Result<(String, u16), &'static str> {
     let (host, port) = host_and_port(text, default_port)?;
     if host.parse().is_ok_and(|address| is_unreachable(&address)) {
@@ -67,8 +69,8 @@ pub(super) fn address(text: &str, default_port: u16) -> Result<(String, u16), &'
     Ok((host.to_owned(), port))
 }
 
-/// Reads the link from a copy of the link Secret of `datacenter`. An error says why the copy is
-/// rejected and what to do.
+/// Reads how to connect to `datacenter` from the local copy of its link Secret. An error says why
+/// the copy is rejected and what to do.
 pub(super) fn read(
     pass: &Pass<'_>,
     datacenter: &str,
@@ -115,7 +117,7 @@ pub(super) fn read(
     })
 }
 
-/// Another datacenter in the spec whose name hashes to the same id.
+/// Finds another datacenter in the spec whose name hashes to the same id as `datacenter`.
 fn namesake<'a>(cluster: &'a Cluster, datacenter: &str) -> Option<&'a str> {
     let mut names = cluster
         .link_sources()

@@ -6,7 +6,8 @@ use crate::fake_cluster::{FakeCluster, resource};
 use crate::helpers::digest;
 use crate::observed::{Seen, SourceObject};
 
-/// A link Secret of format 1, of a ring with the default placement.
+/// The entries of a link Secret in format 1, as a ring with the default tokens and hash function
+/// publishes them.
 const SAMPLE: [(&str, &str); 9] = [
     ("address", "ring-gateway.data.svc.cluster.local:8443"),
     ("ca.crt", "a CA"),
@@ -37,7 +38,7 @@ fn settled() -> FakeCluster {
     world
 }
 
-/// Links the ring to a datacenter whose Secret differs from the sample in these entries.
+/// Links the ring to a datacenter whose Secret is `SAMPLE` with these `changes`.
 fn link(world: &mut FakeCluster, datacenter: &str, changes: &[(&str, &str)]) {
     let entries = [&SAMPLE[..], &[("datacenter", datacenter)], changes].concat();
     let copy = SourceObject {

@@ -1,4 +1,4 @@
-//! TLS for clients and for peers, and client certificates that replace passwords.
+//! Tests TLS for clients and for peers, and client certificates that replace passwords.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! Access while the status, the policy or the clock cannot be relied on, and the Events of changes.
+//! Tests access control when the status, the network policy or the clock cannot be relied on. Also
+//! tests the Events about changed credentials.
 
 use jiff::SignedDuration;
 
@@ -6,7 +7,7 @@ use super::*;
 use crate::fake_cluster::targets;
 use crate::plan::StepName;
 
-/// The Events of the access step in the next passes.
+/// Runs 20 reconciles, and returns the Events that they emit about access control.
 fn events(world: &mut FakeCluster) -> Vec<String> {
     let all = (0..20).flat_map(|_| targets(&world.pass(), StepName::Access));
     all.filter(|target| target.starts_with("Event ")).collect()

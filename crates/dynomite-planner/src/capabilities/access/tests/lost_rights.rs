@@ -1,4 +1,5 @@
-//! A revoked permission either stops working, or the status lists the users that still have it.
+//! Tests that a revoked permission either stops working, or that the status lists the users that
+//! still have it.
 
 use super::*;
 use crate::ring::tokens;
@@ -13,7 +14,8 @@ const MISSPELT: &str = "user audit on >canary-audit %R~* +@raed\n";
 const RECORD: &str = "ring-access-record";
 
 impl FakeCluster {
-    /// The Secret `one` has the users `shop` and `till`, and the Secret `two` has `audit`.
+    /// A ring with two ACL files. The Secret `one` has the users `shop` and `till`, and the Secret
+    /// `two` has `audit`.
     fn with_two_files() -> Self {
         let mut world = Self::new(resource(3, 1)).with_access();
         world.put_file("one", &[SHOP, TILL].concat());
@@ -33,8 +35,8 @@ impl FakeCluster {
         self.ask_for(&fields);
     }
 
-    /// Runs fewer passes than the overlap of old and new passwords lasts. No plan or status may
-    /// quote a password.
+    /// Runs a few reconciles, but stops before old passwords expire. Checks that no plan or status
+    /// quotes a password.
     fn follow(&mut self) {
         for _ in 1..OVERLAP_PASSES {
             let plan = self.pass();
@@ -83,7 +85,8 @@ impl FakeCluster {
         self.put_source(&name, Some(secret));
     }
 
-    /// Leaves only the fields of `record-1.json` in the record.
+    /// Rewrites the stored access settings in an older format, by keeping only the fields that the
+    /// sample `record-1.json` has.
     fn age_record(&mut self) {
         let sample: Value = serde_json::from_str(include_str!("../record-1.json")).unwrap();
         let reduce = |value: &mut Value, sample: &Value| {
@@ -310,8 +313,8 @@ fn a_broken_credential_keeps_only_itself() {
                 name == "clients"
             );
         }
-        // The server certificate grants no permissions, so a problem with it leaves the ring
-        // closed.
+        // The condition `Closed` must stay true if only the server certificate has a problem,
+        // because that certificate grants no permissions.
         let closed = world.said(ConditionType::Closed);
         let expected = match name {
             "server" => "True",
@@ -414,8 +417,8 @@ fn a_node_without_the_change_is_named_with_the_users() {
         assert_eq!(world.logins(), ["audit", "shop"]);
         world.assert_closed();
 
-        // The node has confirmed the change, so the ring stays closed when the node becomes
-        // unreachable again.
+        // The node has confirmed the change, so the condition `Closed` must stay true when the node
+        // becomes unreachable again.
         world.mute.push(NODE.to_owned());
         world.follow();
         world.assert_closed();
@@ -448,7 +451,7 @@ fn a_user_of_an_unknown_file_stays_and_is_named_while_any_file_is_unusable() {
         assert_eq!(world.logins(), ["audit", "shop", "till"], "{said}");
         world.assert_named("audit, till");
 
-        // By now the record knows which file this user is in.
+        // By now the operator has recorded which ACL file defines this user.
         world.put_file("one", &many_users("v", 1, "off"));
         world.follow();
         assert_eq!(world.logins(), ["audit", "till"], "{said}");

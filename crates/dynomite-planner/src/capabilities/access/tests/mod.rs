@@ -1,5 +1,5 @@
-//! Enabling, rotating and disabling passwords and TLS, as seen by applications that keep reading
-//! the ring's Secret.
+//! Tests that applications which keep reading the ring's Secret can always connect while passwords
+//! and TLS are enabled, rotated and disabled.
 
 mod certificates;
 mod lost_facts;
@@ -19,11 +19,11 @@ use crate::observed::{Seen, SourceObject};
 use crate::ring::access::RECORD_ENTRY;
 use crate::spec::SourceName;
 
-/// For how many passes of the fake cluster old credentials stay valid (the overlap).
+/// For how many reconciles of the fake cluster old credentials stay valid.
 const OVERLAP_PASSES: usize = 4;
 const NODE: &str = "ring-a-0";
 
-/// An application, with what it has read from the Secret.
+/// A simulated application, with the credentials that it has read from the ring's Secret.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Application {
     password: Option<String>,
@@ -132,8 +132,8 @@ impl FakeCluster {
             .any(|node| application.connects_to(node))
     }
 
-    /// Runs `passes` passes. After each, every application that read the Secret within the overlap
-    /// must be able to connect.
+    /// Runs `passes` reconciles. After each, checks that every application can connect whose
+    /// credentials are recent enough to be still valid.
     fn serve(&mut self, passes: usize, applications: &mut Vec<Application>) {
         for _ in 0..passes {
             self.pass();

@@ -1,4 +1,4 @@
-//! Which traffic the `NetworkPolicy` allows.
+//! Tests which traffic the `NetworkPolicy` allows.
 
 use super::*;
 use crate::fake_cluster::targets;
@@ -34,7 +34,8 @@ fn the_policy_lets_in_only_whom_the_spec_names() {
         [&own[..], &[(shop, vec![8102, 8080])]].concat()
     );
 
-    // In a policy, an empty list would let in everybody.
+    // An empty `clientsFrom` must produce no rule, because an empty list in a policy lets in
+    // everybody.
     world.ask_for(&json!({"networkPolicy": {"clientsFrom": [], "egress": []}}));
     world.settle();
     assert_eq!(doors(&world), own);

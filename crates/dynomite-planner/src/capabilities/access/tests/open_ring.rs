@@ -1,4 +1,5 @@
-//! The Secret for applications of an open ring, and foreign Secrets of the same name.
+//! Tests the Secret for applications of a ring without a password and TLS, also when an unrelated
+//! Secret has the same name.
 
 use super::*;
 use crate::fake_cluster::targets;

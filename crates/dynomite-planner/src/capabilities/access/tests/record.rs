@@ -1,4 +1,5 @@
-//! Access records that are lost, damaged or of an earlier format.
+//! Tests what happens when the Secret with the access settings in force is lost, damaged or in an
+//! earlier format.
 
 use super::*;
 use crate::ring::access::AccessRecord;
@@ -14,7 +15,8 @@ fn a_lost_or_damaged_record_opens_nothing() {
             record.entries.clear();
         }
         world.put_source(&name, record);
-        // An operator of an older release has written the status meanwhile.
+        // Simulate that an older operator release has rewritten the status meanwhile, and dropped
+        // `status.access`.
         world.resource.status.as_mut().unwrap().access = None;
         world.kill(NODE);
         world.lives.remove(NODE);

@@ -1,9 +1,9 @@
 //! Takes base backups: the backups on top of which a point-in-time restore replays the archived
 //! log.
 //!
-//! Their names are `RING.base.HASH-N`. The hash is that of the previous base, so a repeated pass
-//! creates only one object. `N` counts how many bases in a row were needed soon after the previous
-//! base, and the backoff grows with it.
+//! Their names are `RING.base.HASH-N`. The hash is derived from the previous base backup, so a
+//! repeated reconcile creates only one object. `N` counts how many base backups in a row were
+//! needed soon after the previous one. The backoff grows with `N`.
 
 use std::time::Duration;
 
@@ -21,14 +21,14 @@ use crate::helpers::digest;
 use crate::plan::{Action, Step};
 use crate::turns::backups::{finished_at, is_taken, phase};
 
-/// A log below this size never triggers a new base, even if it is larger than the data: it is
-/// replayed within minutes.
+/// An archived log below this size never triggers a new base backup, even if it is larger than the
+/// data. Such a log is replayed within minutes.
 const LOG_BYTES_MIN: u64 = 256 << 20;
 const FIRST_BACKOFF: Duration = Duration::from_secs(2);
 const FIRST_FAILURE_BACKOFF: Duration = Duration::from_secs(30);
 const MAX_BACKOFF: Duration = Duration::from_hours(1);
-/// The backoff between bases is reset if no new base was needed for this long after the backoff
-/// ended.
+/// The backoff between base backups is reset if no new one was needed for this long after the
+/// backoff ended.
 const BACKOFF_RESET_THRESHOLD: SignedDuration = SignedDuration::from_mins(15);
 
 pub(crate) fn take_base(view: &BackupView<'_>, step: &mut Step) {
@@ -53,7 +53,7 @@ pub(crate) fn take_base(view: &BackupView<'_>, step: &mut Step) {
     step.act(Action::MakeBackup(Box::new(backup)), why);
 }
 
-/// Why the archive needs a new base backup now, if it does.
+/// Why point-in-time recovery needs a new base backup now, if it does.
 fn need(view: &BackupView<'_>) -> Option<&'static str> {
     let log = view.cluster.spec.backup_log()?;
     if view.underway.restore().is_some()
@@ -92,8 +92,8 @@ pub(super) fn next_attempt(view: &BackupView<'_>) -> Option<(Timestamp, u32)> {
     let previous = newest(view)?;
     let number = base_number(&previous.spec.cluster, previous.metadata.name.as_ref()?)?;
     let ended = finished_at(previous)?;
-    // A restore or rescale has ended the previous base's window. No backoff applies, because the
-    // administrator may soon want to restore again.
+    // Apply no backoff if a restore or rescale has interrupted the archived log since the previous
+    // base backup. The administrator may soon want to restore again.
     if chains::last_break(view) > Some(ended) {
         return None;
     }
@@ -107,7 +107,7 @@ pub(super) fn next_attempt(view: &BackupView<'_>) -> Option<(Timestamp, u32)> {
     (!is_ahead(ended, view.now)).then_some((due, number.saturating_add(1)))
 }
 
-/// Whether this is a base backup, which the operator has created only for the archive.
+/// Whether the operator has created this backup only as a base for point-in-time recovery.
 pub(crate) fn is_base(backup: &DynomiteBackup) -> bool {
     base_number(&backup.spec.cluster, &backup.name_any()).is_some()
 }

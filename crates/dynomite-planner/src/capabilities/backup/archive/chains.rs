@@ -1,5 +1,6 @@
-//! Tells the nodes to archive their writes, and checks their reports. A chain is an unbroken
-//! sequence of archived writes of one group (the replicas of a token).
+//! Tells the nodes to upload their writes to the archive for point-in-time recovery, and checks
+//! their progress. A *chain* is an unbroken sequence of archived writes of one *group* (the
+//! replicas of a token).
 
 use dynomite_api::Token;
 use dynomite_api::contract::{ArchiveOrder, ArchiveReport, ChainEnd};
@@ -14,16 +15,16 @@ use crate::ring::{Feature, Node, Ring};
 use crate::turns::backups::is_being_made;
 use crate::turns::racks::is_stopped;
 
-/// Stands for the id of the credentials in an [`ArchiveOrder`]. Nodes archive with the newest
-/// credentials that they have.
+/// The placeholder for the id of the bucket's credentials in an [`ArchiveOrder`]. It means that a
+/// node uses the newest credentials that it has.
 const CURRENT_CREDENTIALS: &str = "current";
 /// How far the archive may lag in addition to two upload intervals. This covers an election and a
 /// slow upload.
 const LAG_MARGIN: SignedDuration = SignedDuration::from_secs(40);
 
-/// The instruction that tells a node to archive its writes. Even a brief gap in it would break the
-/// chain. So it does not depend on any Secret, on whether the ring is held, or on the health of
-/// other nodes.
+/// Builds the instruction that tells a node to archive its writes. It does not depend on any
+/// Secret, on whether the ring serves clients, or on the health of other nodes. Withdrawing it even
+/// briefly would leave a gap in the archived log.
 pub(crate) fn order(view: &BackupView<'_>, node: &Node<'_>) -> Option<ArchiveOrder> {
     let (cluster, ring) = (view.cluster, view.ring);
     let backup = cluster.spec.backup.as_ref()?;
@@ -41,8 +42,9 @@ pub(crate) fn order(view: &BackupView<'_>, node: &Node<'_>) -> Option<ArchiveOrd
     })
 }
 
-/// Whether a backup, a restore or a window needs the nodes to keep uploading their heads (the
-/// records of how far each chain reaches), even if no client writes.
+/// Whether the nodes must keep recording in the bucket how far their archived logs reach, even if
+/// no client writes. That is needed during a backup or a restore, and until the archive reaches
+/// beyond the newest backup.
 fn awaits_heads(view: &BackupView<'_>) -> bool {
     view.underway.restore().is_some()
         || view.observed.backups.values().any(is_being_made)
@@ -53,7 +55,8 @@ fn report<'a>(node: &Node<'a>) -> Option<&'a ArchiveReport> {
     node.heard()?.archive.as_ref()
 }
 
-/// The end of a group's newest chain, from the replica that reports the latest one.
+/// The end of the newest unbroken sequence of a token's archived writes. If its replicas report
+/// different ends, the latest is used.
 pub(crate) fn newest<'a>(ring: &Ring<'a>, group: Token) -> Option<&'a ChainEnd> {
     let chains = ring
         .holders(group)
@@ -61,8 +64,8 @@ pub(crate) fn newest<'a>(ring: &Ring<'a>, group: Token) -> Option<&'a ChainEnd> 
     chains.max_by_key(|&it| (&it.name, it.last.entry.number, it.reach()))
 }
 
-/// Why some group has no growing chain of archived writes, as reason and message. Until every group
-/// has one, no backup can open a window of restorable times.
+/// Why some token's writes are not being archived, as reason and message. Until all tokens archive
+/// their writes, a new backup would not make point-in-time recovery possible.
 pub(super) fn obstacle(view: &BackupView<'_>, log: &BackupLog) -> Option<(&'static str, String)> {
     let ring = view.ring;
     if is_stopping(view) {
@@ -108,8 +111,8 @@ pub(super) fn is_stopping(view: &BackupView<'_>) -> bool {
     view.cluster.spec.hibernated && view.observed.stateful_sets.values().any(is_stopped)
 }
 
-/// When the last restore or rescale ended. Both break the archive's chains, although an older chain
-/// may still look recent.
+/// When the last restore or rescale ended. Both leave a gap in the archived log, so uploads from
+/// before that time must not count, however recent they are.
 pub(super) fn last_break(view: &BackupView<'_>) -> Option<Timestamp> {
     let statuses = view.observed.restores.values().flat_map(|it| &it.status);
     let restored = statuses

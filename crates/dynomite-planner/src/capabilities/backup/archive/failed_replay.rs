@@ -1,4 +1,5 @@
-//! Damage in the ring's own archive, which only a failed replay shows.
+//! Tracks damage in the ring's own archive of writes. Such damage is only noticed when a replay of
+//! the archive fails.
 //!
 //! ```text
 //!  base ──────── damage ──────── failed replay ── new base ────────▶
@@ -17,8 +18,8 @@ use super::windows;
 use crate::capabilities::backup::BackupView;
 use crate::capabilities::backup::damaged_backups::{DAMAGE, known_damage};
 
-/// The store in the scratch pod has rejected an archived write. Every replay past that write fails
-/// too.
+/// The failure reason when the temporary store that replays the archive rejects an archived write.
+/// Every later replay that includes that write fails too.
 const WRITE_REJECTED: &str = "WriteRejected";
 
 pub(crate) struct FailedReplay<'a> {
@@ -53,7 +54,8 @@ impl<'a> FailedReplay<'a> {
     }
 
     /// Whether a usable base backup was started after the failed replay. This reads the statuses of
-    /// backups, because a restore does not wait until the bucket is listed.
+    /// the backups instead of the bucket, so that a restore need not wait for a listing of the
+    /// bucket.
     pub(crate) fn has_later_base(&self, view: &BackupView<'_>) -> bool {
         let damaged = known_damage(view.observed);
         let is_base = |status: &&DynomiteBackupStatus| {

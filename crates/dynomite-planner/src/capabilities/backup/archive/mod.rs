@@ -1,4 +1,4 @@
-//! The operator's part in archiving the write log for point-in-time restores. The nodes upload by
+//! Manages the archive of writes that point-in-time restores replay. The nodes upload the writes by
 //! themselves.
 //!
 //! A *chain* is an unbroken sequence of a token's archived writes, and its *head* records how far
@@ -30,9 +30,10 @@ pub(crate) use failed_replay::FailedReplay;
 pub(crate) use rehearsal::{condition as replay_condition, is_rehearsal, last_replay, rehearse};
 pub(crate) use status::{condition, shown_windows};
 
-/// Sends the bucket's credentials to all nodes, and reads the restorable windows from the bucket.
-/// Neither changes the ring, so this also runs while the ring is paused or being restored. It has
-/// to: a restarted sidecar uploads nothing until it has the credentials again.
+/// Sends the bucket's credentials to all nodes, and reads from the bucket which periods can be
+/// restored. This also runs while the ring is paused or being restored, because a restarted sidecar
+/// uploads nothing until it has the credentials again. That is safe, because neither action changes
+/// the ring.
 pub(crate) fn attend(view: &BackupView<'_>) -> Step {
     let mut step = Step::default();
     let store = view.cluster.spec.backup_log_store();
@@ -49,7 +50,7 @@ pub(crate) fn attend(view: &BackupView<'_>) -> Step {
     step
 }
 
-/// The start of the ring's current hour, for work that repeats hourly. Hours count from the ring's
+/// The start of the current hour, for work that repeats hourly. Hours are counted from the ring's
 /// creation, so that rings do not all list their buckets at once.
 pub(super) fn hour(view: &BackupView<'_>) -> Timestamp {
     let now = view.now.as_second();

@@ -1,8 +1,8 @@
 //! Tests whether a point-in-time restore would work, before anybody needs it.
 //!
-//! A rehearsal replays the archive in the scratch pod: it is a derived backup with `time: latest`,
-//! named `RING.rehearsal-HASH`. The operator starts rehearsals only for rings with `backup.verify`.
-//! Replays that users request also count for the condition `LogReplayed`.
+//! Such a *rehearsal* is a `DynomiteBackup` with `time: latest`, named `RING.rehearsal-HASH`. It
+//! replays the archived writes in a temporary pod. The operator starts rehearsals only for rings
+//! with `backup.verify`. Replays that users request also count for the condition `LogReplayed`.
 
 use dynomite_api::crd::{BackupDeletionPolicy, BackupPhase, DynomiteBackup, TIME_LATEST, period};
 use dynomite_snapshot::future_times::is_ahead;
@@ -50,7 +50,7 @@ pub(crate) fn rehearse(view: &BackupView<'_>, step: &mut Step) {
     {
         return step.wake(due);
     }
-    // The name is deterministic, so a repeated pass creates no second rehearsal.
+    // Use a deterministic name, so that a repeated reconcile creates no second rehearsal.
     let id = &view.cluster.id;
     let name = format!("{}{INFIX}{:.8}", id.name, digest(&(&id.uid, last)));
     if is_calm(view) && !view.observed.backups.contains_key(&name) {
@@ -64,7 +64,8 @@ pub(crate) fn rehearse(view: &BackupView<'_>, step: &mut Step) {
     }
 }
 
-/// The time between rehearsals, or `None` if the ring has no rehearsals.
+/// The time between rehearsals (test replays of the archive), or `None` if the ring has no
+/// rehearsals.
 fn interval(view: &BackupView<'_>) -> Option<SignedDuration> {
     let spec = &view.cluster.spec;
     let backup = spec
@@ -79,8 +80,8 @@ fn interval(view: &BackupView<'_>) -> Option<SignedDuration> {
     )
 }
 
-/// Why a rehearsal should be deleted now, if it should. Failed rehearsals are left to retention,
-/// because they record that the archive is damaged.
+/// Why the `DynomiteBackup` of a test replay should be deleted now, if it should. A failed one
+/// stays until retention removes it, because it records that the archive is damaged.
 fn end(view: &BackupView<'_>, backup: &DynomiteBackup) -> Option<&'static str> {
     if !is_active(backup) {
         let is_recorded = phase(backup) == Some(BackupPhase::Completed)
@@ -101,8 +102,8 @@ fn end(view: &BackupView<'_>, backup: &DynomiteBackup) -> Option<&'static str> {
         .then_some("the spec asks for no rehearsals")
 }
 
-/// Whether a rehearsal may start: the latest time should be restorable, and no other work would
-/// have to wait.
+/// Whether a test replay of the archive may start. The latest time must appear restorable, and no
+/// other work may have to wait for the replay.
 fn is_calm(view: &BackupView<'_>) -> bool {
     let (Some(log), Reading::Done(all)) =
         (view.cluster.spec.backup_log(), windows::last_read(view))
@@ -118,8 +119,8 @@ fn is_calm(view: &BackupView<'_>) -> bool {
         && windows::open(view.ring, all).is_some_and(|it| is_sound(&it.base))
 }
 
-/// The last replay of the ring's archive with this outcome. A request for a time that is not
-/// archived does not count as a failed replay.
+/// The last replay of the ring's archive that ended with this outcome, and when it ended. A request
+/// for a time that is not archived does not count as a failed replay.
 fn last_ended<'a>(
     view: &BackupView<'a>,
     outcome: BackupPhase,
@@ -135,7 +136,8 @@ fn last_ended<'a>(
         .max_by_key(|(at, _)| *at)
 }
 
-/// When a replay has last succeeded. The status remembers that after the derived backup is gone.
+/// When a replay of the archive last succeeded. The cluster's status remembers that time after the
+/// replay's `DynomiteBackup` is deleted.
 pub(crate) fn last_replay(view: &BackupView<'_>) -> Option<Timestamp> {
     let recorded = view
         .cluster
@@ -146,7 +148,8 @@ pub(crate) fn last_replay(view: &BackupView<'_>) -> Option<Timestamp> {
         .max(recorded)
 }
 
-/// Status, reason and message of `LogReplayed`.
+/// The status, reason and message of the condition `LogReplayed`, which shows whether the last
+/// replay of the archive worked.
 pub(crate) fn condition(view: &BackupView<'_>) -> (Option<bool>, &'static str, String) {
     let id = &view.cluster.id;
     let command = format!(

@@ -1,4 +1,5 @@
-//! The archive in a cluster's status: `backup.windows`, and the condition `LogArchived`.
+//! Computes the status of point-in-time recovery: `backup.windows` and the condition `LogArchived`.
+//! A *window* is a period in which every moment can be restored.
 
 use dynomite_api::crd::{BackupPhase, RestoreWindow};
 use dynomite_snapshot::log::Window;
@@ -14,11 +15,12 @@ use crate::turns::backups::{is_taken, phase};
 
 /// The most windows that the status lists. Older windows can still be restored.
 const WINDOWS_MAX: usize = 100;
-/// How stale the end of the open (still growing) window may get in the status. Each update costs a
+/// How often the status updates the end of the window that is still growing. Each update costs a
 /// write to the API server.
 const WINDOW_UPDATE_INTERVAL_SECONDS: i64 = 60;
 
-/// The restorable windows for the status. The previous windows stay until the bucket has been read.
+/// The restorable periods to show in the status. The previous values stay until the bucket has been
+/// read.
 pub(crate) fn shown_windows(view: &BackupView<'_>) -> Vec<RestoreWindow> {
     let Some(log) = view.cluster.spec.backup_log() else {
         return Vec::new();
@@ -52,8 +54,8 @@ pub(crate) fn shown_windows(view: &BackupView<'_>) -> Vec<RestoreWindow> {
     shown.collect()
 }
 
-/// A window while the ring hibernates. No node is left to list the bucket, so the open window ends
-/// at the time that the nodes last reported.
+/// Updates a restorable period while the ring hibernates. No node is left to list the bucket, so a
+/// period that was still growing ends at the time that the nodes last reported.
 fn at_hibernation(view: &BackupView<'_>, window: &RestoreWindow) -> RestoreWindow {
     let reached = windows::ends(view.ring)
         .map(|it| Some(it?.reach().as_second()))
@@ -69,8 +71,8 @@ fn at_hibernation(view: &BackupView<'_>, window: &RestoreWindow) -> RestoreWindo
     }
 }
 
-/// A window in whole seconds: its start is rounded up and its end down. A very short window then
-/// ends before it begins.
+/// Converts a restorable period to whole seconds for the status. Its start is rounded up and its
+/// end down, so a very short period may end before it begins.
 fn shown(view: &BackupView<'_>, window: &Window) -> Option<RestoreWindow> {
     let (until, open) = match windows::growth(view.ring, window) {
         Growth::Reached(until) => (until, true),
@@ -84,7 +86,8 @@ fn shown(view: &BackupView<'_>, window: &Window) -> Option<RestoreWindow> {
     })
 }
 
-/// Status, reason and message of `LogArchived`. `None` keeps the condition while the bucket is read.
+/// The status, reason and message of the condition `LogArchived`. `None` leaves the condition
+/// unchanged, for example while the bucket is being read.
 pub(crate) fn condition(view: &BackupView<'_>) -> Option<(Option<bool>, &'static str, String)> {
     let obstacle = chains::obstacle(view, view.cluster.spec.backup_log()?);
     let (reason, message) = match (obstacle, windows::last_read(view)) {
@@ -119,7 +122,8 @@ fn restorable(view: &BackupView<'_>, all: &[Window]) -> Result<String, String> {
         .and_then(|it| Some((&it.base, shown(view, it)?)))
         .filter(|(_, it)| it.from <= it.until)
         .ok_or("no window is open")?;
-    // Ignore rehearsals here: only the condition `LogReplayed` reports their outcome.
+    // Ignore the operator's own test replays here, because only the condition `LogReplayed` reports
+    // their outcome.
     match FailedReplay::newest_among(view, |it| !rehearsal::is_rehearsal(it)) {
         Some(failed) if failed.affects(base) => Err(format!(
             "DynomiteBackup {} could not replay the archive, so new writes need a new base backup",

@@ -1,5 +1,6 @@
-//! Reads the windows of restorable times from the bucket whenever they may have changed, and
-//! extends them with the progress that the nodes report.
+//! Works out the *windows*: the periods in which every moment can be restored. It reads them from
+//! the bucket whenever they may have changed, and extends them with the progress that the nodes
+//! report.
 
 use dynomite_api::Token;
 use dynomite_api::contract::ChainEnd;
@@ -30,7 +31,8 @@ pub(super) enum Reading<'a> {
     Done(&'a [Window]),
 }
 
-/// The result of the bucket task that `attend` starts. This function starts no task itself.
+/// The restorable periods as last read from the bucket. This starts no new read, which is left to
+/// `attend`.
 pub(super) fn last_read<'a>(view: &BackupView<'a>) -> Reading<'a> {
     read(view, &mut Step::default())
 }
@@ -61,8 +63,8 @@ pub(super) fn read<'a>(view: &BackupView<'a>, step: &mut Step) -> Reading<'a> {
     }
 }
 
-/// A digest of everything that changes the windows, except their steady growth. When it changes,
-/// the bucket is read again.
+/// A hash of everything that can change the restorable periods, apart from their steady growth.
+/// When the hash changes, the bucket is read again.
 fn round(view: &BackupView<'_>) -> i64 {
     let names: Vec<_> = ends(view.ring).map(|it| Some(&it?.name)).collect();
     let backups: Vec<_> = completed(view).map(|it| &it.id).collect();
@@ -83,8 +85,8 @@ pub(super) fn completed<'a>(
     })
 }
 
-/// Whether some token's archived writes do not reach beyond the newest backup yet. Only when they
-/// all do can that backup open a window.
+/// Whether some token's archived writes do not reach beyond the newest backup yet. That backup can
+/// serve for point-in-time recovery only once the writes of all tokens do.
 pub(super) fn awaits_upload(view: &BackupView<'_>) -> bool {
     let newest = completed(view).max_by_key(|it| it.completed_at.clone());
     let times = newest.into_iter().flat_map(log_times);
@@ -92,7 +94,8 @@ pub(super) fn awaits_upload(view: &BackupView<'_>) -> bool {
     ends(view.ring).flatten().any(|it| Some(it.until) <= begins)
 }
 
-/// The time of each snapshot that has a position in the log.
+/// The times of those snapshots in a backup that record a log position, from which a replay can
+/// start.
 pub(super) fn log_times(status: &DynomiteBackupStatus) -> impl Iterator<Item = Timestamp> {
     let entries = status.tokens.iter().flat_map(|it| &it.entry);
     entries.filter_map(|it| Some(Snapshot::deserialize(it).ok()?.log?.time))
@@ -105,10 +108,11 @@ pub(super) fn ends<'a>(ring: &Ring<'a>) -> impl Iterator<Item = Option<&'a Chain
 
 #[derive(Clone, Copy)]
 pub(super) enum Growth {
-    /// All chains of the window are still growing, and have reached this time.
+    /// All tokens are still adding archived writes to this restorable period, and have reached this
+    /// time.
     Reached(Timestamp),
     Ended,
-    /// The replicas of some token do not report their chain.
+    /// The replicas of some token do not report how far they have archived.
     Unknown,
 }
 

@@ -1,5 +1,5 @@
-//! The archive of the write log: the instruction to the nodes, base backups, restorable windows and
-//! retention.
+//! Tests the archiving of writes for point-in-time recovery: the instruction to the nodes, base
+//! backups, restorable periods and retention.
 
 use dynomite_api::crd::RestoreWindow;
 use dynomite_snapshot::layout::base_number;
@@ -226,7 +226,7 @@ fn each_break_costs_one_backup_and_the_old_window_stays() {
         let mut world = before.clone();
         cause(&mut world);
         reach(&mut world, "AwaitingBase");
-        // The operator crashes again and again.
+        // Simulate repeated crashes of the operator, in which it forgets its running bucket tasks.
         for _ in 0..6 {
             world.observed.bucket_tasks.clear();
             run(&mut world, 3);
@@ -258,8 +258,8 @@ fn a_datacenter_archives_only_while_it_is_the_home() {
     reach(&mut world, "Archiving");
     assert_eq!(world.observed.backups.len(), 1);
 
-    // After the home has moved away, this ring's window must extend to its last upload, not only to
-    // the last hourly listing of the bucket.
+    // After another datacenter has become the home, this ring must be restorable up to its last
+    // upload, not only up to the last hourly listing of the bucket.
     run(&mut world, 5);
     let left_at = world.now;
     world.far().is_away = false;

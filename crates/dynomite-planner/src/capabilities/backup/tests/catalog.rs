@@ -1,4 +1,5 @@
-//! Importing backups that already exist in a backup store as `DynomiteBackup` objects.
+//! Tests that backups which already exist in a backup store can be imported as `DynomiteBackup`
+//! objects.
 
 use super::*;
 use crate::spec;
@@ -11,7 +12,8 @@ fn lost() -> (FakeCluster, String) {
         ask_for(&mut world, name);
         until_ended(&mut world, name);
     }
-    // No two backups have the same suffix, even across rings.
+    // Give the earlier ring's backup another id suffix, because real suffixes are unique even
+    // across rings.
     let id = said(&world, "monday").id;
     let suffix = id.split('-').nth(1).expect("it has one").to_owned();
     let text = |text: &str| {
@@ -22,7 +24,8 @@ fn lost() -> (FakeCluster, String) {
     let manifest = format!("{}manifest.json", status.directory);
     let content = text(&world.storage.objects[&manifest]);
     world.storage.objects.insert(text(&manifest), content);
-    // The fake stores report no version, so they count as reading only the oldest RDB format.
+    // Rewrite the backups to the oldest RDB format. The fake stores report no version, so the
+    // planner assumes that they read only that format.
     for object in world.storage.objects.values_mut() {
         *object = object.replace("REDIS0010", "REDIS0009");
     }
@@ -37,7 +40,7 @@ fn annotate(world: &mut FakeCluster, value: &str) {
     annotations.insert(annotation, value.to_owned());
 }
 
-/// Runs passes until the annotation is removed, and returns the Event that answered it.
+/// Reconciles until the annotation is removed, and returns the Event that reports the result.
 fn answered(world: &mut FakeCluster) -> (String, String) {
     for _ in 0..60 {
         let plan = world.pass();
@@ -155,7 +158,7 @@ fn the_scratch_store_has_room_for_one_that_was_found() {
             .clone()
             .filter(|_| v.name == spec::CLAIM)
     });
-    // Two thousand bytes of data, plus the spare space.
+    // The size limit covers the backup's 2000 bytes of data, plus 128 MiB of spare space.
     assert_eq!(
         limit.expect("it has one").0,
         (2000 + (128 << 20)).to_string()
@@ -208,11 +211,13 @@ fn an_object_of_what_is_not_there_fails_and_removes_nothing() {
     }
 }
 
-/// Namespace backup tools drop the status, and so does applying a printed object.
+/// A `DynomiteBackup` loses its status when a namespace backup tool restores it, or when somebody
+/// applies its printed YAML.
 #[test]
 fn a_backup_object_without_its_status_imports_its_earlier_backup() {
     let mut world = with_backups(3, 1);
-    // The fake cluster's snapshots have a fixed time, which must not be in the future.
+    // Advance the clock first, because the fake snapshots have a fixed time, which must not be in
+    // the future.
     later(&mut world, SignedDuration::from_mins(10));
     ask_for(&mut world, "good");
     until_ended(&mut world, "good");
@@ -245,7 +250,7 @@ fn a_backup_object_without_its_status_imports_its_earlier_backup() {
         (good.directory, good.manifest_digest)
     );
     assert_eq!(healthy(&world).0, "True");
-    // An imported backup does not own its objects.
+    // Deleting an imported backup must leave its data in the bucket.
     world.settle();
     delete(&mut world, "bad");
     // A copy of the object under another name takes a new backup instead of importing the old one.

@@ -1,10 +1,10 @@
-//! What the nodes are told about the ring's last backup.
+//! Tests what the operator tells the nodes about the ring's last backup.
 
 use dynomite_api::contract::{LastRun, RunStatus};
 
 use super::*;
 
-/// The last backup, on which all nodes must agree.
+/// The last backup according to the nodes' configuration. Checks that it is the same on all nodes.
 fn told(world: &FakeCluster) -> Option<LastRun> {
     let documents = world.lives.values().flat_map(|life| &life.desired);
     let mut all: Vec<_> = documents.map(|it| it.history.backup).collect();

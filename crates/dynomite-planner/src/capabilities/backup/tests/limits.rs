@@ -1,4 +1,4 @@
-//! Backups, verifications and imports never wait for ever.
+//! Tests that backups, verifications and imports never wait for ever.
 
 use dynomite_api::annotations::ANNOTATION_CATALOG;
 use dynomite_api::crd::{CONDITION_FINISHED, VerificationPhase};
@@ -7,7 +7,7 @@ use super::*;
 use crate::capabilities::backup::damaged_backups::is_refuted;
 use crate::objects::{self, Images};
 
-/// Runs one pass per minute.
+/// Advances the clock by this many minutes, with one reconcile per minute.
 fn wait(world: &mut FakeCluster, minutes: u32) {
     for _ in 0..minutes {
         world.pass();

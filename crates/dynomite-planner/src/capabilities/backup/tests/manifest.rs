@@ -1,4 +1,4 @@
-//! Writing the manifest, which completes a backup.
+//! Tests the last step of a backup, which writes its manifest (the file that lists its snapshots).
 
 use super::*;
 
@@ -34,7 +34,8 @@ fn a_manifest_that_cannot_be_written_is_no_backup() {
     }
 }
 
-/// The manifest may have been written although the reply was lost.
+/// The manifest of a failed backup may exist, if only the reply to its upload was lost. It must be
+/// deleted before the snapshots that it lists.
 #[test]
 fn a_failed_backup_loses_its_manifest_before_what_that_names() {
     let mut world = with_backups(3, 1);
@@ -56,8 +57,8 @@ fn a_failed_backup_loses_its_manifest_before_what_that_names() {
     assert!(world.storage.objects.is_empty());
 }
 
-/// Only the small manifest is missing, so writing it is retried through every node for some
-/// minutes.
+/// If the bucket refuses the backup's manifest, all data is already stored. So the operator retries
+/// the write through every node for some minutes.
 #[test]
 fn a_refusal_of_the_manifest_costs_no_backup() {
     let refused = |world: &mut FakeCluster, denied: &[&str], minutes| {
@@ -101,7 +102,7 @@ fn an_operator_that_was_away_asks_before_it_gives_a_backup_up() {
     assert_eq!(status.phase, Some(BackupPhase::Completed), "{status:#?}");
 }
 
-/// The Secret may be created again.
+/// The backup waits instead of failing, because somebody may create the Secret again.
 #[test]
 fn a_secret_that_is_gone_when_the_manifest_is_written_is_waited_for() {
     let mut world = with_backups(3, 1);

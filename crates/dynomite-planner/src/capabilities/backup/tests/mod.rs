@@ -71,7 +71,7 @@ fn set_policy(world: &mut FakeCluster, name: &str, policy: &str) {
     backup.spec.deletion_policy = serde_json::from_value(json!(policy)).expect("a policy");
 }
 
-/// Runs passes until the backup has finished.
+/// Reconciles until the backup has finished.
 fn until_ended(world: &mut FakeCluster, name: &str) -> DynomiteBackupStatus {
     for _ in 0..300 {
         world.pass();
@@ -322,7 +322,8 @@ fn two_backups_of_one_second_lie_apart_and_one_waits_for_the_other() {
     assert_ne!(a.directory, b.directory);
 }
 
-/// The objects of the first backup are deleted after the second backup has begun.
+/// A backup is deleted and created again under the same name. The two need separate directories,
+/// because the first backup's data is deleted after the second has begun.
 #[test]
 fn a_backup_that_is_made_again_within_a_second_lies_apart() {
     let mut world = with_backups(3, 1);
@@ -360,7 +361,8 @@ fn parallelism_is_a_limit() {
             .iter()
             .filter(|t| t.phase == BackupTokenPhase::Running);
         assert!(running.count() <= 2);
-        // The manifest is written only once all tokens are done.
+        // The backup's manifest must not be written before all tokens have uploaded their
+        // snapshots.
         let done = tokens.iter().all(|t| t.phase == BackupTokenPhase::Done);
         let written = |key: &String| key.ends_with("manifest.json");
         assert!(done || !world.storage.objects.keys().any(written));
@@ -530,7 +532,8 @@ fn neither_a_pause_nor_a_restore_holds_a_deletion_up() {
     }
 }
 
-/// If the backup continued, it would be split over two locations.
+/// A backup must fail if its backup store is moved while it runs. Otherwise it would be split over
+/// two locations.
 #[test]
 fn a_store_that_is_another_place_by_now_fails_the_backup_and_is_left_alone() {
     let changes: [fn(&mut dynomite_api::crd::BackupStore); 2] = [
@@ -563,7 +566,8 @@ fn a_store_that_is_another_place_by_now_fails_the_backup_and_is_left_alone() {
     }
 }
 
-/// The operator reads the new access keys some seconds after the old keys were revoked.
+/// A backup must survive a rotation of the bucket's access keys, although the operator reads the
+/// new keys some seconds after the old keys were revoked.
 #[test]
 fn keys_that_are_replaced_meanwhile_cost_attempts_and_not_the_backup() {
     let nodes = ["a", "b", "c"].map(|rack| [0, 1].map(|node| format!("ring-{rack}-{node}")));
@@ -608,12 +612,13 @@ fn a_restarted_operator_gives_the_same_snapshot_orders() {
     ask_for(&mut world, "b");
     let mut seen = Vec::new();
     for _ in 0..40 {
-        // The operator restarts before each pass, and forgets its bucket tasks.
+        // Simulate that the operator restarts before each reconcile, and forgets its running
+        // requests to the bucket.
         world.observed.bucket_tasks.clear();
         seen.extend(orders(&world.pass()));
     }
-    // The operator never gets to read the result of a task. All snapshots are still taken, and only
-    // the manifest stays unwritten.
+    // The operator never sees the result of a bucket request. All snapshots must still be taken,
+    // and only the backup's manifest stays unwritten.
     seen.dedup();
     assert_eq!(seen.len(), 2, "{seen:?}");
     assert_eq!(said(&world, "b").phase, Some(BackupPhase::Writing));

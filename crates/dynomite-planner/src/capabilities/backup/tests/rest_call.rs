@@ -1,4 +1,4 @@
-//! Backups requested through the legacy REST API: each request is carried out once and answered.
+//! Tests that each backup request through the legacy REST API is carried out once, and answered.
 
 use dynomite_api::contract::CallRequest;
 

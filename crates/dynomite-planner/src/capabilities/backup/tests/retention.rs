@@ -1,4 +1,4 @@
-//! Which objects retention deletes, and which it keeps.
+//! Tests which backups retention deletes, and which it keeps.
 
 use dynomite_api::annotations::LABEL_SCHEDULE;
 
@@ -70,7 +70,7 @@ fn retention_deletes_nothing_while_the_newest_backup_is_bad() {
     ask_for(&mut world, "good");
     until_ended(&mut world, "good");
     keep(&mut world, 1);
-    // The newest backup comes from another operator, and its objects are gone.
+    // Simulate a newer backup from another operator, of which only the manifest file is left.
     let directory = said(&world, "good").directory;
     let id = said(&world, "good").id;
     let manifest = world.storage.objects[&format!("{directory}manifest.json")].clone();
@@ -115,8 +115,8 @@ fn retention_waits_while_a_backup_is_restored() {
     assert_eq!(left, ["new"]);
 }
 
-/// For example, a test ring that is refreshed from this ring's backups reads the backup while it
-/// downloads it.
+/// For example, a test ring may be refreshed from this ring's backups. The backup must not be
+/// deleted during that download.
 #[test]
 fn retention_keeps_a_backup_that_another_ring_restores() {
     let mut world = with_backups(3, 1);
@@ -289,8 +289,8 @@ fn the_next_retention_finishes_an_interrupted_deletion() {
     assert_eq!(names(&world), ["b1"]);
 }
 
-/// When the plan stops asking for a retention task, the operator cancels the task before it deletes
-/// anything more.
+/// If a backup becomes protected while retention runs, the planner must stop asking for that
+/// retention task. The operator then cancels the task before it deletes anything more.
 #[test]
 fn the_order_of_retention_is_withdrawn_when_a_backup_gets_protection() {
     let changes: [fn(&mut FakeCluster); 4] = [

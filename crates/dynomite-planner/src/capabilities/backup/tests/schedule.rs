@@ -1,4 +1,4 @@
-//! Scheduled backups, and backups that cannot begin.
+//! Tests scheduled backups, and backups that cannot begin.
 
 use super::*;
 
@@ -41,8 +41,8 @@ fn a_schedule_makes_one_backup_for_each_time_also_when_it_was_deleted() {
     assert!(world.observed.backups.is_empty(), "it is not taken again");
 }
 
-/// Queued backups would all run at the same moment, and retention would then delete all earlier
-/// backups.
+/// Blocked nightly backups must not pile up. They would all run at the same moment, and retention
+/// would then delete all earlier backups.
 #[test]
 fn nights_without_the_secret_fail_and_leave_no_queue_of_backups() {
     let mut world = with_backups(3, 1);
@@ -147,7 +147,7 @@ fn argo_cd_may_not_prune_the_backups_that_the_operator_makes() {
     let mut world = with_backups(3, 1);
     schedule(&mut world, "often", "*/30 * * * *");
     later(&mut world, SignedDuration::from_mins(30));
-    // The first round removes the annotation, as if an older operator had created the backup.
+    // The first iteration removes the annotation, as if an older operator had created the backup.
     for _ in 0..2 {
         told(&mut world);
         let backup = world

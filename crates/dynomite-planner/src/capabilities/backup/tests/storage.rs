@@ -1,4 +1,4 @@
-//! A fake object storage, and fake nodes that upload their snapshots to it instantly.
+//! Simulates an object storage, and nodes that upload their snapshots to it instantly.
 
 use std::collections::BTreeMap;
 use std::task::{Context, Poll, Waker};
@@ -15,34 +15,35 @@ use crate::observed::Seen;
 use crate::plan::Action;
 use crate::ring::backup_store::url;
 
-/// The objects, and the faults to simulate.
+/// A fake object storage: its objects, and the faults to simulate.
 #[derive(Clone, Default)]
 pub(crate) struct Storage {
     pub(crate) objects: BTreeMap<String, String>,
-    /// A failure for every request: the reason, and whether to retry.
+    /// If set, every request fails with this reason. The flag says whether the failure is worth a
+    /// retry.
     pub(crate) refuses: Option<(&'static str, bool)>,
     /// How many objects a page of a listing has. `None` lists all objects in one page.
     pub(crate) page: Option<usize>,
-    /// Keys that a lock protects.
+    /// The keys of objects that are locked against deletion.
     pub(crate) locked: Vec<String>,
     /// Whether deleted objects stay as old versions.
     pub(crate) versions_kept: bool,
     /// Nodes that the storage rejects.
     pub(crate) denied: std::collections::BTreeSet<String>,
-    /// Nodes with failing snapshots, and whether to try again.
+    /// Nodes whose snapshots fail, each with whether the failure is worth a retry.
     pub(crate) failing: BTreeMap<String, bool>,
     /// Nodes that download damaged objects.
     pub(crate) damaged_objects: std::collections::BTreeSet<String>,
-    /// Nodes with failing loads.
+    /// Nodes that fail to load a backup into their store.
     pub(crate) failing_loads: std::collections::BTreeSet<String>,
-    /// Nodes whose loads never finish.
+    /// Nodes that never finish loading a backup.
     pub(crate) slow_loads: std::collections::BTreeSet<String>,
     /// Nodes whose snapshots never finish.
     pub(crate) endless: Vec<String>,
-    /// How many scratch pods were created. With `no_scratch`, they never start.
+    /// How many temporary pods were created to load backups. With `no_scratch`, they never start.
     pub(crate) scratches: usize,
     pub(crate) no_scratch: bool,
-    /// The reason with which a scratch store rejects an object.
+    /// If set, the temporary pod rejects a backup's data with this reason.
     pub(crate) damaged: Option<&'static str>,
     /// The URLs of the backup stores that got requests.
     pub(crate) places: std::collections::BTreeSet<String>,
@@ -70,7 +71,7 @@ impl TaskBucket for Through<'_> {
     }
 }
 
-/// Simulates what the nodes and the scratch pod do in response to an action.
+/// Simulates what the nodes and the temporary backup pod do in response to a planned action.
 pub(crate) fn act(world: &mut FakeCluster, action: &Action) {
     match action {
         Action::HandCredentials { node, .. } => {
@@ -279,7 +280,8 @@ pub(crate) fn live(world: &mut FakeCluster, name: &str) {
         attempt: order.attempt,
         started_at: now,
         bytes: 1000,
-        // A permanent refusal comes before any data is stored.
+        // Report no stored bytes for a permanent failure, because such a refusal comes before any
+        // data is stored.
         stored_bytes: if failing == Some(false) { 0 } else { 400 },
         state,
     };

@@ -1,4 +1,5 @@
-//! A secret that a user puts into a URL in the spec leaks into no status, Event or other object.
+//! Tests that a secret in a backup store's URL leaks from the spec into no status, Event or other
+//! object.
 
 use dynomite_api::contract::{FINDING_SETTING_REFUSED, ServiceUrl};
 use serde_json::Value;
@@ -16,7 +17,8 @@ fn with_store(mut store: Value) -> FakeCluster {
 }
 
 fn ask_for_restore(world: &mut FakeCluster, from: &Value) {
-    // The fake stores read only an older RDB format than they write.
+    // Rewrite the backups to an older RDB format, because the fake stores cannot read the format
+    // that they write.
     for text in world.storage.objects.values_mut() {
         *text = text.replace("REDIS0010", "REDIS0009");
     }
@@ -33,8 +35,8 @@ fn ask_for_restore(world: &mut FakeCluster, from: &Value) {
     world.observed.restores.insert("back".to_owned(), restore);
 }
 
-/// Runs passes, and checks that nothing they publish contains the secret. Returns the endpoints
-/// that nodes were given.
+/// Reconciles repeatedly, and checks that nothing published contains the secret. Returns the
+/// endpoints that the nodes were given.
 fn run(world: &mut FakeCluster) -> BTreeSet<String> {
     let mut endpoints = BTreeSet::new();
     for _ in 0..30 {
@@ -48,8 +50,8 @@ fn run(world: &mut FakeCluster) -> BTreeSet<String> {
                     let given = places.filter_map(|it| it.provider.endpoint());
                     endpoints.extend(given.map(ServiceUrl::reveal).map(str::to_owned));
                 }
-                // This action holds the annotation's value in order to compare it, but the operator
-                // logs only the action's target.
+                // Skip this action. It holds the annotation's value for a comparison, but the
+                // operator logs only the action's target.
                 Action::TakeAnnotation { .. } => {}
                 other => open.push(format!("{other:?}")),
             }

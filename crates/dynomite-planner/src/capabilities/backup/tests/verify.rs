@@ -20,7 +20,7 @@ fn verification(world: &FakeCluster, name: &str) -> Option<(VerificationPhase, S
     Some((verification.phase, verification.reason))
 }
 
-/// Runs passes until the verification has finished and the scratch pod is gone.
+/// Reconciles until the verification has finished and its temporary pod is gone.
 fn until_verified(world: &mut FakeCluster, name: &str) -> DynomiteBackupStatus {
     for _ in 0..300 {
         world.pass();
@@ -153,7 +153,8 @@ fn a_scratch_store_that_never_starts_is_given_up_and_said() {
 /// Credentials may be rotated during a verification. That does not make the backup damaged.
 #[test]
 fn a_storage_that_refuses_for_some_minutes_refutes_no_backup() {
-    // Access is denied before the manifest is read, or between the first token and the second.
+    // Deny access either before the backup's manifest is read, or between the first token and the
+    // second.
     for (loaded, minutes, comes) in [
         (0, 10, ("True", "Loaded")),
         (1, 10, ("True", "Loaded")),
@@ -184,7 +185,7 @@ fn an_unneeded_scratch_pod_is_deleted_and_a_lost_pod_is_created_again() {
     while world.observed.scratch.is_none() {
         world.pass();
     }
-    // The scratch pod disappears with its Kubernetes node.
+    // The pod that verifies the backup disappears with its Kubernetes node.
     world.observed.scratch = None;
     while world.observed.scratch.is_none() {
         world.pass();
@@ -234,7 +235,8 @@ fn a_report_that_is_missed_once_ends_nothing() {
     assert_eq!(condition_of(&status).0, "True");
 }
 
-/// With `retention.count: 2`, the older, good backup must be kept, and `latest` chooses it.
+/// With `retention.count: 2`, the older, good backup must be kept, and a restore of `latest` must
+/// choose it.
 #[test]
 fn a_damaged_backup_counts_neither_for_retention_nor_as_the_latest() {
     let mut world = with_backups(3, 1);
@@ -282,7 +284,8 @@ fn a_damaged_backup_counts_neither_for_retention_nor_as_the_latest() {
     assert!(status.backup.ends_with("-good"), "{status:?}");
 }
 
-/// The backup may be intact, and only the key in the Secret wrong.
+/// A failed decryption must not mark a backup as damaged, because only the key in the Secret may be
+/// wrong.
 #[test]
 fn a_backup_that_cannot_be_decrypted_is_not_taken_for_damaged() {
     for (encrypted, reason) in [(true, "NotDecrypted"), (false, "Damaged")] {

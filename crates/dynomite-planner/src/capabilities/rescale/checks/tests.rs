@@ -1,4 +1,5 @@
-//! Each refusal says what to do, leaves the ring as it is, and clears once that advice is followed.
+//! Tests that each refusal of a rescale says what to do, leaves the ring as it is, and clears once
+//! that advice is followed.
 
 use dynomite_api::annotations::ANNOTATION_SKIP_CHECKS;
 use dynomite_api::contract::NodeReport;
@@ -121,7 +122,7 @@ fn leaving_one_node_needs_consent() {
             .engine
             .as_mut()
             .and_then(|it| it.order.as_mut()?.rescale.as_mut());
-        // An engine of an older release includes key names in its example.
+        // Simulate an engine of an older release, which includes key names in its example request.
         facts.expect("facts").separable =
             from_value(json!({"count": 1234, "example": "RENAME a b"})).expect("a count");
     });
@@ -171,7 +172,8 @@ fn the_data_must_fit_into_fewer_nodes() {
 #[test]
 fn the_first_group_needs_room_for_its_databases_beside_its_new_range() {
     let mut world = scaled(3, 2);
-    // The first group gets a range of another group, and 700 of its 800 MiB cannot move.
+    // The first shard takes over a key range from another shard. 700 of its 800 MiB are in
+    // databases that cannot move.
     world.edit(|spec| {
         for rack in &mut spec.racks {
             rack.tokens = from_value(json!([667_601_848, 2_815_085_496_u32])).expect("tokens");

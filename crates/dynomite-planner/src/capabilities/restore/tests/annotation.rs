@@ -1,5 +1,4 @@
-//! Restores requested by annotation: which values are accepted, and that each request is carried
-//! out once.
+//! Tests which values the restore annotation accepts, and that each request is carried out once.
 
 use dynomite_api::annotations::ANNOTATION_RESTORE;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -26,7 +25,7 @@ fn stands(world: &FakeCluster) -> bool {
     annotations.is_some_and(|all| all.contains_key(ANNOTATION_RESTORE))
 }
 
-/// Runs passes until the annotation is removed, and returns the Event.
+/// Reconciles until the annotation is removed, and returns the Event that reports the result.
 fn answered(world: &mut FakeCluster) -> (String, String) {
     for _ in 0..5 {
         let plan = world.pass();
@@ -126,7 +125,8 @@ fn a_backup_may_be_named_like_a_time() {
     answered(&mut world);
     let made = &world.observed.restores["ring.20260101t000600z-0"];
     assert_eq!(made.spec.from.backup.as_deref(), Some(name));
-    // A time that gives the same name as that backup is still a different request.
+    // This time produces the same restore name as the backup above, but must count as a different
+    // request.
     annotate(&mut world, "2026-01-01T00:06:00Z");
     answered(&mut world);
     let made = &world.observed.restores["ring.20260101t000600z-1"];
@@ -214,7 +214,7 @@ fn a_request_for_what_is_being_given_up_is_refused_until_that_has_ended() {
         (RestorePhase::Loading, false, "RestoreRefused"),
         (RestorePhase::Loading, true, "RestoreRefused"),
         (RestorePhase::RollingBack, false, "RestoreRefused"),
-        // The restore is committed, so it fulfils the request.
+        // The existing restore can no longer be rolled back, so it fulfils the request.
         (RestorePhase::Leveling, false, "RestoreRequested"),
     ] {
         let mut world = ring();

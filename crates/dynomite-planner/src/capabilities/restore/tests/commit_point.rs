@@ -1,4 +1,5 @@
-//! Nodes in an unknown state when a restore commits or begins to roll back.
+//! Tests nodes whose state is unknown at the moment when a restore becomes final (commits) or
+//! begins to roll back.
 
 use super::trouble::ends;
 use super::*;
@@ -8,8 +9,8 @@ fn give_up(world: &mut FakeCluster) {
     restore.spec.abort = true;
 }
 
-/// The restore is aborted during the load, while the loading node receives no documents or is
-/// unreachable. So it is unknown which data the node ends up with.
+/// The restore is aborted during the load, while the loading node receives no new configuration or
+/// is unreachable. So it is unknown which data the node ends up with.
 #[test]
 fn a_loader_that_may_not_know_that_it_is_to_stop_keeps_the_way_back_open() {
     for silent in [false, true] {
@@ -42,8 +43,8 @@ fn a_loader_that_may_not_know_that_it_is_to_stop_keeps_the_way_back_open() {
     }
 }
 
-/// The only replica was told to load but has not begun. It still has its data, and has saved no
-/// copy of it.
+/// The only replica was told to load the backup but has not begun. It still has its old data, and
+/// has saved no copy of it.
 #[test]
 fn a_lone_node_that_was_not_touched_goes_back_to_what_it_never_left() {
     for crashes in [false, true] {
@@ -65,8 +66,8 @@ fn a_lone_node_that_was_not_touched_goes_back_to_what_it_never_left() {
     }
 }
 
-/// The node is told to load just as the restore is aborted, and misses the abort. It still has its
-/// data, but is about to replace it.
+/// The node is told to load the backup just as the restore is aborted, and misses the abort. It
+/// still has its old data, but is about to replace it.
 #[test]
 fn a_lone_node_that_was_not_told_to_stop_has_not_kept_its_data_yet() {
     let mut world = asked(1, 2);
@@ -84,8 +85,8 @@ fn a_lone_node_that_was_not_told_to_stop_has_not_kept_its_data_yet() {
     assert_eq!(data(&world), only("old"));
 }
 
-/// A node gets a new proof for its old data while other nodes load. After the commit, that proof
-/// must not count as new data.
+/// A node gets a new proof for its old data while other nodes load the backup. Once the restore is
+/// final, that proof must not count as new data.
 #[test]
 fn old_data_that_is_proven_again_while_others_load_is_still_old() {
     for leaves in [false, true] {
@@ -154,8 +155,8 @@ fn a_node_that_says_that_it_has_loaded_and_has_no_proof_keeps_the_ring_from_the_
     assert_eq!(ends(&mut world, "proven"), RestorePhase::Completed);
 }
 
-/// A node loses its pod and its staged data during the phase Holding. Another node stages the data,
-/// and the restore continues instead of rolling back.
+/// A node loses its pod and its downloaded backup during the phase Holding. Another node downloads
+/// the backup, and the restore continues instead of rolling back.
 #[test]
 fn staged_data_that_is_lost_before_the_load_is_staged_again() {
     let mut world = asked(3, 1);
@@ -165,7 +166,7 @@ fn staged_data_that_is_lost_before_the_load_is_staged_again() {
 }
 
 /// One token has rolled back to its saved data and another has not. The empty replica of the first
-/// token copies at once.
+/// token must copy that data without waiting for the second token.
 #[test]
 fn a_node_that_is_back_gives_copies_while_others_are_on_their_way() {
     let mut world = asked(2, 2);
@@ -191,7 +192,7 @@ fn a_node_that_is_back_gives_copies_while_others_are_on_their_way() {
     assert_eq!(ends(&mut world, "told"), RestorePhase::RolledBack);
 }
 
-/// A late report of the load does not count for the roll-back.
+/// A late report about loading the backup must not be mistaken for a report about the rollback.
 #[test]
 fn a_load_that_fails_permanently_is_rolled_back() {
     let mut world = asked(1, 1);

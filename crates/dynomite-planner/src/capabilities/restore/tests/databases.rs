@@ -1,4 +1,4 @@
-//! Which group databases 1 to 15 are restored to.
+//! Tests which shard a restore loads databases 1 to 15 into.
 
 use dynomite_api::annotations::{ANNOTATION_BACKUP, ANNOTATION_FIRST_GROUP};
 use dynomite_api::contract::DesiredLog;

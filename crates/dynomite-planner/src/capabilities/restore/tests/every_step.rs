@@ -1,13 +1,14 @@
-//! Restores with a crash at every step: the operator crashes after each of its actions, or a node
-//! after each pass.
+//! Tests restores with a crash at every step: the operator crashes after each of its actions, or a
+//! node crashes after each reconcile.
 
 use super::trouble::load_again;
 use super::*;
 
-/// More passes than a restore takes, whatever crashes meanwhile.
+/// More reconciles than any restore needs, whatever crashes meanwhile.
 const PASSES: usize = 150;
 
-/// A ring with a replica to copy, and a ring that must roll back to its saved data.
+/// The rings to test, each as its number of racks and whether loading the backup fails. The first
+/// has a replica that copies the restored data. The second must roll back to its saved data.
 const RINGS: [(usize, bool); 2] = [(2, false), (1, true)];
 
 fn ring(racks: usize, fails: bool) -> FakeCluster {

@@ -1,4 +1,5 @@
-//! Restores of files without a manifest: from any Redis, and from Dynomite-manager.
+//! Tests restores of plain RDB files, from any Redis and from Netflix's backup tool,
+//! Dynomite-manager.
 
 use dynomite_api::contract::RestoreOrder;
 
@@ -23,7 +24,7 @@ fn tokens(world: &FakeCluster) -> Vec<u32> {
     all.collect::<BTreeSet<u32>>().into_iter().collect()
 }
 
-/// The restore instructions that the staging nodes have received.
+/// The restore instructions that the nodes have received.
 pub(super) fn orders(world: &FakeCluster) -> Vec<RestoreOrder> {
     let desired = world
         .lives
@@ -130,7 +131,8 @@ fn files_of_the_old_manager_go_to_those_that_own_their_keys() {
             );
         }
     }
-    // A newer file does not change the choice, even after the listing is forgotten.
+    // A file that appears later must not change the choice of files, even after the operator has
+    // forgotten its listing of the bucket.
     world
         .storage
         .objects

@@ -1,4 +1,4 @@
-//! Restores between rings with and without a hash tag.
+//! Tests restores between rings with and without a hash tag.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! A restore never waits for ever, so the next restore can run.
+//! Tests that a restore never waits for ever, so that the next restore can run.
 
 use jiff::SignedDuration;
 
@@ -7,7 +7,7 @@ use crate::capabilities::backup;
 use crate::observed::Seen;
 use crate::wait::Wait;
 
-/// Runs one pass per minute, each after `fault`, until the restore has ended.
+/// Runs one reconcile per minute until the restore has ended, and injects `fault` before each.
 pub(super) fn run(
     world: &mut FakeCluster,
     minutes: u32,
@@ -269,7 +269,8 @@ fn a_download_that_starts_over_every_time_fails_the_restore() {
         let mut world = asked(3, 1);
         says(&run(&mut world, 90, fault), "Failed NotStaged", cause);
     }
-    // A new ring downloads while it loads.
+    // A download can also start over in the phase Loading, because a new ring downloads while it
+    // loads.
     let mut world = asked(3, 1);
     until(&mut world, RestorePhase::Loading);
     world.storage.slow_loads.insert("ring-a-0".to_owned());

@@ -1,4 +1,4 @@
-//! Restores of tokens that have lost all their data.
+//! Tests restores of tokens that have lost all their data.
 
 use dynomite_api::contract::{FINDING_FILES_SPOILT, FINDING_STORE_CRASHING};
 use dynomite_api::crd::StorageMedium;
@@ -6,7 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::*;
 
-/// All nodes of a token lose pod and volume at once.
+/// Makes all nodes of a token lose their pods and volumes at once.
 pub(super) fn lose(world: &mut FakeCluster, ordinal: &str) {
     let names: Vec<String> = world.lives.keys().cloned().collect();
     for name in names.iter().filter(|name| name.ends_with(ordinal)) {
@@ -17,7 +17,7 @@ pub(super) fn lose(world: &mut FakeCluster, ordinal: &str) {
     }
 }
 
-/// Runs passes until the restore has ended and the ring has settled.
+/// Reconciles until the restore has ended and the ring is in a steady state.
 fn end(world: &mut FakeCluster) -> RestorePhase {
     for _ in 0..120 {
         world.pass();
@@ -55,8 +55,8 @@ fn a_ring_that_has_lost_everything_or_a_part_comes_back_whole() {
     }
 }
 
-/// The data and its saved copy were lost with the pod. The replacement pod has loaded nothing, but
-/// it has neither of them.
+/// Without a volume, the old data and its saved copy are lost with the pod. The new pod has loaded
+/// nothing, but the restore must not conclude that it still has the old data.
 #[test]
 fn a_lone_rack_in_memory_that_loses_its_pod_while_it_loads_says_that_its_data_is_lost() {
     for passes in 0..3 {
@@ -97,7 +97,8 @@ fn files_that_no_store_can_load_are_replaced_by_the_backup() {
     }
 }
 
-/// The ring serves no clients meanwhile, and the other replicas still have the old data.
+/// The restore must roll back instead of waiting, because the ring serves no clients meanwhile and
+/// the other replicas still have the old data.
 #[test]
 fn a_store_that_does_not_come_up_for_its_load_is_not_waited_for_without_end() {
     let mut world = asked(3, 1);
@@ -139,8 +140,8 @@ fn a_node_that_may_have_the_data_is_waited_for() {
     assert_eq!(end(&mut world), RestorePhase::Completed);
 }
 
-/// Volumes without a proof may have the newest data. After a failed load, the best volume must
-/// still be there for an administrator to accept.
+/// Volumes without a proof may have the newest data. So the backup is loaded on the node with the
+/// fewest keys. If that load fails, an administrator can still accept the best volume.
 #[test]
 fn of_nodes_without_a_proof_the_one_with_least_loads() {
     let mut world = asked(3, 1);
@@ -158,8 +159,8 @@ fn of_nodes_without_a_proof_the_one_with_least_loads() {
     }
 }
 
-/// Recreates the ring with the same name and namespace. The token record is kept, and with
-/// `volumes` so are the volumes.
+/// Recreates the ring with the same name and namespace. The ConfigMap with its tokens is kept, and
+/// with `volumes` so are the volumes.
 pub(super) fn again(world: &FakeCluster, volumes: bool) -> FakeCluster {
     let mut resource = world.resource.clone();
     let meta = &mut resource.metadata;
@@ -286,8 +287,8 @@ fn a_ring_made_again_keeps_the_data_of_its_volumes() {
     assert_eq!(data(&world), only("old"));
 }
 
-/// With a schedule, the next backup is created before the backup that waits for a lost token has
-/// failed.
+/// With a schedule, a new backup may be created while an older backup still waits for a lost token.
+/// The restore must not have to wait for the new backup too.
 #[test]
 fn a_backup_that_was_asked_for_later_waits() {
     let mut world = asked(3, 1);

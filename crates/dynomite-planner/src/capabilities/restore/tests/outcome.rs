@@ -1,4 +1,4 @@
-//! Which backup a restore chooses, and its final message.
+//! Tests which backup a restore chooses, and its final message.
 
 use super::limits::{reports, run, says};
 use super::*;

@@ -1,5 +1,5 @@
-//! Restores with random faults. In the end, all nodes must have the old data or all must have the
-//! new data.
+//! Tests restores under random faults. In the end, all nodes must have the old data or all must
+//! have the new data.
 
 use proptest::prelude::*;
 
@@ -9,13 +9,13 @@ use super::*;
 /// Something that happens to a ring while it is restored.
 #[derive(Clone, Copy, Debug)]
 enum Happens {
-    /// The operator runs a pass.
+    /// The operator reconciles once.
     Pass,
     /// The operator carries out this many actions, then restarts and loses its in-memory state.
     Crash(usize),
     /// A sidecar does not answer.
     Mute(usize),
-    /// No document reaches a node.
+    /// A node receives no new configuration.
     Deafen(usize),
     /// A sidecar has just started.
     Restart(usize),
@@ -25,7 +25,7 @@ enum Happens {
     Kill(usize),
     /// A store exits.
     End(usize),
-    /// A node cannot load.
+    /// A node cannot load the backup.
     FailLoads(usize),
     /// An administrator aborts the restore.
     Abort,
@@ -54,8 +54,8 @@ fn node(world: &FakeCluster, index: usize) -> String {
     names[index % names.len()].clone()
 }
 
-/// Whether the test may destroy this node's proof. With several racks, each token loses at most one
-/// proof: if all replicas lost their data, it would be lost without a restore too.
+/// Whether the test may destroy this node's data. With several racks, each token loses at most one
+/// replica, because losing all replicas would lose the data even without a restore.
 fn is_spared(spent: &mut BTreeSet<String>, racks: usize, name: &str) -> bool {
     let ordinal = name.rsplit('-').next().unwrap_or_default().to_owned();
     racks == 1 || spent.insert(ordinal)

@@ -1,5 +1,5 @@
-//! Refreshes, which restore the latest backup of another ring on a schedule, and never the ring's
-//! own.
+//! Tests refreshes, which restore the latest backup of another ring on a schedule. They must never
+//! restore the ring's own backups.
 
 use jiff::SignedDuration;
 

@@ -1,4 +1,5 @@
-//! Restores into a rescaled ring, whose ranges do not end at its nodes' tokens.
+//! Tests restores into a rescaled ring, in which a node's key range need not end at the node's
+//! token.
 
 use super::*;
 use crate::capabilities::rescale::tests::with_an_emptied_group;

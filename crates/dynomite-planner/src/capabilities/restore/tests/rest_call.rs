@@ -1,4 +1,4 @@
-//! Restores requested through the legacy REST API: each request is carried out once, and answered
+//! Tests that each restore request through the legacy REST API is carried out once, and answered
 //! before the restore begins.
 
 use dynomite_api::contract::CallRequest;

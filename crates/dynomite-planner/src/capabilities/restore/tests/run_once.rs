@@ -1,5 +1,5 @@
-//! Recreated restore objects: a copy that has lost its status does not run again, but a new request
-//! does.
+//! Tests that a `DynomiteRestore` that was recreated without its status does not run again, but
+//! that a new request does.
 
 use super::*;
 
@@ -13,7 +13,7 @@ fn copy(saved: &DynomiteRestore, uid: &str) -> DynomiteRestore {
     copy
 }
 
-/// Runs the restore until the phase `end`, and returns a copy of its object from each pass.
+/// Runs the restore until the phase `end`, and returns a copy of its object from each reconcile.
 fn to_the_end(world: &mut FakeCluster, end: RestorePhase) -> Vec<DynomiteRestore> {
     let mut saved = Vec::new();
     for _ in 0..120 {
@@ -82,7 +82,7 @@ fn a_copy_that_has_lost_its_status_takes_no_ring_back() {
     }
 }
 
-/// Only the status is lost.
+/// The object stays, and only its status is lost.
 #[test]
 fn an_object_that_has_ended_and_loses_its_status_stays_ended() {
     let mut world = asked(2, 1);
@@ -114,7 +114,8 @@ fn a_restore_that_a_person_creates_again_runs_again() {
     assert_eq!(data(&world), only("new"));
 }
 
-/// A copy is not a request: it neither fulfils a request nor delays another restore.
+/// A recreated copy of a finished restore must neither fulfil a new request nor delay another
+/// restore.
 #[test]
 fn a_copied_restore_blocks_no_other_restore() {
     let mut world = asked(2, 1);

@@ -1,4 +1,5 @@
-//! Restores of only some tokens: their nodes replace their data, and all other nodes keep serving.
+//! Tests restores of only some tokens. The nodes of those tokens replace their data, and all other
+//! nodes keep serving.
 
 use dynomite_api::Token;
 
@@ -26,8 +27,8 @@ fn is_meant(node: &str) -> bool {
     node.ends_with("-1")
 }
 
-/// Runs passes until the restore has ended. The nodes of other tokens must serve their own data
-/// throughout.
+/// Reconciles until the restore has ended. Checks that the nodes of other tokens serve their own
+/// data throughout.
 fn to_the_end(world: &mut FakeCluster) -> Vec<RestorePhase> {
     let mut seen = vec![phase(world)];
     for _ in 0..120 {
@@ -175,7 +176,7 @@ fn a_ring_without_volumes_refuses_what_would_get_its_pods_evicted() {
     ] {
         let mut world = asked(3, 1);
         world.resource.spec.storage.medium = dynomite_api::crd::StorageMedium::None;
-        // A platform may add the limit to the pods by itself.
+        // Set the limit on the pods directly, because a platform may add it without the spec.
         for pod in world.observed.pods.values_mut().flat_map(|it| &mut it.spec) {
             let resources = pod.containers[0].resources.get_or_insert_default();
             let amount = k8s_openapi::apimachinery::pkg::api::resource::Quantity(limit.to_owned());

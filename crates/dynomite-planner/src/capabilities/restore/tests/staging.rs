@@ -1,9 +1,10 @@
-//! What happens in a restore before any node stops serving: choosing, checking and downloading the
-//! backup.
+//! Tests the part of a restore before any node stops serving: choosing, checking and downloading
+//! the backup.
 
 use super::*;
 
-/// One byte of one of several objects was flipped.
+/// One byte is flipped in one of a backup's snapshots. The restore must fail before any node stops
+/// serving.
 #[test]
 fn one_damaged_object_of_several_is_refused_before_any_node_is_held() {
     let mut world = asked(3, 2);
@@ -95,8 +96,8 @@ fn the_latest_backup_is_none_of_those_that_a_ring_took_after_it_had_lost_everyth
     until(&mut world, RestorePhase::Staging);
 }
 
-/// When a bucket is replicated to another region, the small manifest arrives before the objects
-/// that it lists.
+/// When a bucket is replicated to another region, a backup's small manifest arrives before the
+/// snapshots that it lists. The search must skip such an incomplete backup.
 #[test]
 fn the_latest_backup_and_that_of_a_time_are_whole() {
     let later = DIRECTORY.replace("0500Z", "0600Z");
@@ -133,8 +134,8 @@ fn the_latest_backup_and_that_of_a_time_are_whole() {
     assert!(told.contains("-0.rdb is missing"), "{told}");
 }
 
-/// Another ring with the same name and namespace has written to the bucket: one in another
-/// Kubernetes cluster, or a deleted predecessor.
+/// Another ring with the same name and namespace has written to the bucket. It may be in another
+/// Kubernetes cluster, or be a deleted predecessor.
 #[test]
 fn backups_of_another_ring_of_the_same_name_are_not_taken_for_this_ones() {
     let id = "20260101T000500Z-00000000000000aa-monday";
@@ -191,8 +192,8 @@ fn backups_of_another_ring_of_the_same_name_are_not_taken_for_this_ones() {
     }
 }
 
-/// Runs passes until the restore reaches Holding or ends, while the volumes of the nodes in `full`
-/// have no free space. Returns the node and time of each failed attempt.
+/// Reconciles until the restore reaches the phase Holding or ends, while the volumes of the nodes
+/// in `full` have no free space. Returns the node and time of each failed attempt.
 fn without_room(world: &mut FakeCluster, full: &[&str]) -> Vec<(String, jiff::Timestamp)> {
     let mut tried = Vec::new();
     for _ in 0..120 {
@@ -257,8 +258,8 @@ fn where_nobody_can_stage_it_is_tried_less_and_less_and_then_given_up() {
     assert_eq!(data(&world), only("old"));
 }
 
-/// No node has a proof. A lack of disk space on the other nodes must not cause the best copy to be
-/// overwritten.
+/// No node has a proof, and only the node with the most keys has disk space for the backup. Its
+/// data must still not be overwritten.
 #[test]
 fn the_freshest_of_a_lost_token_is_never_loaded_over() {
     let mut world = asked(3, 1);
@@ -287,7 +288,7 @@ fn a_restore_heeds_the_bandwidth_limit() {
 
 #[test]
 fn a_backup_that_is_larger_than_the_volume_is_refused() {
-    // A size below 1Mi is a typo, which some provisioners ignore.
+    // A size below 1Mi must not block the restore. It is a typo that some provisioners ignore.
     for (size, end) in [
         ("1Gi", RestorePhase::Failed),
         ("10Gi", RestorePhase::Staging),

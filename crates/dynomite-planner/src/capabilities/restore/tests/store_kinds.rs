@@ -1,4 +1,4 @@
-//! Backups and restores of rings with another kind of store than Redis.
+//! Tests backups and restores of rings with another kind of store than Redis.
 
 use dynomite_api::contract::{CallRequest, StoreKind, StoreMake};
 use dynomite_api::crd::DynomiteBackupStatus;

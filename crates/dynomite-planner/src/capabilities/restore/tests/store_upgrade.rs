@@ -1,4 +1,4 @@
-//! Backups and restores while an upgrade of the store waits for a maintenance window.
+//! Tests backups and restores while an upgrade of the store waits for a maintenance window.
 
 use super::store_kinds::back_up;
 use super::*;

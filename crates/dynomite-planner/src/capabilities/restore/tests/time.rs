@@ -1,5 +1,5 @@
-//! Point-in-time restores, their derived backups, and the undo time (the point in time that undoes
-//! a restore).
+//! Tests point-in-time restores and the backups that are computed for them. Also tests the *undo
+//! time*: the point in time to restore in order to undo a restore.
 
 use dynomite_api::contract::{SnapshotReport, SnapshotState};
 use dynomite_api::crd::{ConditionType, DynomiteBackupStatus, DynomiteRestoreStatus, condition};
@@ -30,7 +30,7 @@ fn pass_until(world: &mut FakeCluster, holds: impl Fn(&FakeCluster) -> bool) {
     );
 }
 
-/// A ring with old data, and a time within its open window.
+/// A ring with old data that archives its writes, and a time to which it can be restored.
 fn archiving(nodes: u32) -> (FakeCluster, Timestamp) {
     let mut world = FakeCluster::with_log(2, nodes);
     world.stores.version = "7.0.15".to_owned();
@@ -47,7 +47,7 @@ fn archiving(nodes: u32) -> (FakeCluster, Timestamp) {
     (world, time)
 }
 
-/// The status of the only derived backup.
+/// The status of the only backup that was computed for a point in time.
 fn derived(world: &FakeCluster) -> DynomiteBackupStatus {
     let mut all = world.observed.backups.values();
     all.find(|it| it.spec.time.is_some())
@@ -339,7 +339,8 @@ fn a_derivation_takes_the_pod_of_a_verification_and_runs_beside_backups_and_rest
             .any(|it| status_of(it).verified_at.is_some())
     });
 
-    // Sidecars of older releases reject unknown fields.
+    // The nodes must not be sent the snapshots' log positions, because sidecars of older releases
+    // reject unknown fields.
     let status = restored(&world);
     let loads = world
         .storage

@@ -1,4 +1,4 @@
-//! Restores in which something goes wrong at the worst moment.
+//! Tests restores in which something goes wrong at the worst moment.
 
 use dynomite_api::annotations::{ANNOTATION_ACCEPT_LOSS, ANNOTATION_LOAD_AGAIN};
 use dynomite_api::contract::HoldStore;
@@ -8,8 +8,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use super::*;
 use crate::observed::Seen;
 
-/// Runs passes until the restore has ended and the ring has settled. Every node must then have the
-/// same data: old or new, depending on the outcome.
+/// Reconciles until the restore has ended and the ring is in a steady state. Checks that every node
+/// then has the same data: old or new, depending on the outcome.
 pub(super) fn ends(world: &mut FakeCluster, what: &str) -> RestorePhase {
     for _ in 0..150 {
         let plan = world.pass();
@@ -139,7 +139,8 @@ fn lost_saved_data_is_reported_and_the_ring_is_released() {
     );
 }
 
-/// One report of a node is lost, at any moment between the commit or rollback and the end.
+/// One status report of a node is lost, at any moment after the restore has become final or begun
+/// to roll back.
 #[test]
 fn one_silent_report_changes_nothing() {
     for (racks, fails) in [(3, false), (3, true), (1, false), (1, true)] {
@@ -204,7 +205,8 @@ fn silent_at_the_commit(racks: usize, minutes: i64) -> FakeCluster {
     world
 }
 
-/// The unreachable node's machine may never come back, and the ring serves no clients meanwhile.
+/// The restore must roll back, because the unreachable node's machine may never come back and the
+/// ring serves no clients meanwhile.
 #[test]
 fn a_ring_that_waits_in_vain_for_a_silent_node_serves_its_old_data_again() {
     let mut world = silent_at_the_commit(3, 10);
@@ -377,7 +379,7 @@ fn a_node_that_was_not_told_to_stop_keeps_the_way_back_open() {
     until(&mut world, RestorePhase::Loading);
     world.pass();
     assert!(loads(&world));
-    // The node has been told to load, and no new document reaches it.
+    // The node has been told to load the backup, and no new configuration reaches it.
     world.deaf.push("ring-a-0".to_owned());
     let restore = world.observed.restores.get_mut(NAME).expect("it is there");
     restore.spec.abort = true;
@@ -457,7 +459,7 @@ fn a_bucket_that_is_away_keeps_no_held_ring_held() {
         until(&mut world, RestorePhase::Holding);
         world.storage.refuses = Some(("Unreachable", true));
         for _ in 0..60 {
-            // The operator restarts all the time.
+            // Simulate a restart of the operator before every reconcile.
             world.observed.bucket_tasks.clear();
             pass(&mut world);
         }
@@ -554,7 +556,8 @@ fn new_data_that_was_served_and_lost_is_loaded_again_only_on_approval() {
     let mut world = lose();
     accept(&mut world, "ring-a-0");
     assert_eq!(ends(&mut world, "accepted"), RestorePhase::Completed);
-    // Neither an approval for another loss nor the data of another volume counts.
+    // The restore must keep waiting if an administrator approves a different load attempt, or
+    // accepts the volume of a different node.
     let mut world = lose();
     let restore = world.observed.restores.get_mut(NAME).expect("it is there");
     let annotations = restore.metadata.annotations.get_or_insert_default();

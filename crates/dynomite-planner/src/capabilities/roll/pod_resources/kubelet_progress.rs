@@ -1,4 +1,4 @@
-//! The kubelet's progress with the in-place resize of a running pod.
+//! Tracks the kubelet's progress with the in-place resize of a running pod.
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Pod, PodCondition, PodStatus};
@@ -8,11 +8,11 @@ use crate::helpers::quantity;
 use crate::observed::Resources;
 use crate::ring::Node;
 
-/// How long the kubelet may take before the pod is replaced instead.
+/// How long the kubelet may take to resize a pod before the operator replaces the pod instead.
 const RESIZE_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
-/// The shorter timeout for a memory limit below the current usage. Waiting rarely helps, because
-/// the kubelet counts the page cache as usage and the cache does not shrink. It only gives a store
-/// time to evict keys.
+/// The shorter timeout for lowering a memory limit below the current usage. Waiting rarely helps,
+/// because the kubelet counts the page cache as usage and the cache does not shrink. The wait only
+/// gives a store time to evict keys.
 const SHRINK_BELOW_USAGE_TIMEOUT: SignedDuration = SignedDuration::from_secs(15);
 
 /// Whether a resize is done, under way, or will not happen.
@@ -86,7 +86,7 @@ fn runs_with_other_resources(pod: &Pod, status: &PodStatus) -> bool {
                 .and_then(|amount| quantity::parse(&amount.0))
                 .unwrap_or(0);
             let asked = quantity::parse(&amount.0).unwrap_or(0);
-            // Runtimes round to whole bytes or pages.
+            // Allow a small difference, because container runtimes round to whole bytes or pages.
             (asked - enforced).abs() > asked / 1000
         })
     })

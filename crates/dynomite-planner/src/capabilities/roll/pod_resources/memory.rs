@@ -15,9 +15,9 @@ use crate::spec::Cluster;
 use crate::wait::Wait;
 use crate::{reason, safety};
 
-/// The store settings of a node. `maxmemory` is a share of the pod's real memory limit. It is
-/// raised only after the kubelet has raised the limit. It is lowered before the limit is, provided
-/// that the data still fits.
+/// The store settings of a node. `maxmemory` is a share of the pod's real memory limit. When the
+/// limit grows, `maxmemory` follows only after the kubelet has raised it. When the limit shrinks,
+/// `maxmemory` is lowered first, provided that the data still fits.
 pub(crate) fn store_settings(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> StoreSettings {
     let mut settings = cluster.store.clone();
     if let Some(keeps) = lacks_memory(cluster, ring, node) {
@@ -26,8 +26,9 @@ pub(crate) fn store_settings(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>
     }
     let kind = settings.kind;
     if !kind.has(Ability::LiveSettings) && cluster.persistent() && settings.max_memory_bytes > 0 {
-        // This store cannot change its settings while it runs. Use the declared value now: the next
-        // pod starts from the document on the volume, and must not need a second restart.
+        // This store cannot change its settings while it runs, so send the spec's value now. The
+        // next pod starts from the configuration that is saved on the volume, and must not need a
+        // second restart.
         return settings;
     }
     let mut limit = node.pod.and_then(|pod| memory_limit(pod, "store"));
@@ -59,7 +60,8 @@ pub(super) fn give(
     said: String,
     step: &mut Step,
 ) {
-    // A lower memory limit may kill the store.
+    // Lower a memory limit only while the ring can spare the node, because the lower limit may kill
+    // the store.
     if shrinks(node, &resources)
         && let Err(refusal) = safety::may_leave(pass.cluster, pass.ring, node, pass.now)
     {
@@ -93,9 +95,9 @@ fn shrinks(node: &Node<'_>, wanted: &Resources) -> bool {
 }
 
 /// If the spec gives a token less memory than its data needs, returns the `maxmemory` that the
-/// store keeps instead (in bytes, 0 for no limit). Without an eviction policy, the lower value
-/// would make all replicas refuse every write. For an unreachable node, the usage of its replicas
-/// counts.
+/// store keeps instead (in bytes, 0 for no limit). Without an eviction policy, the spec's value
+/// would make all replicas refuse every write. If the node is unreachable, the memory usage of its
+/// replicas is used.
 pub(crate) fn lacks_memory(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Option<u64> {
     let mut settings = cluster.store.settings.iter();
     let evicts = settings.any(|(name, value)| {

@@ -1,4 +1,5 @@
-//! The CPU and memory of pods. A pod is resized in place if nothing else differs from its template.
+//! Applies changes of CPU and memory to pods. A pod is resized in place if nothing else differs
+//! from its template.
 //!
 //! ```text
 //! template differs in resources only --trial--> Resize --> kubelet works --> Same
@@ -8,10 +9,12 @@
 //!                                                  +-> Replace <-+
 //! ```
 //!
-//! The trial is a dry run of the next pod, which shows the resources that a new pod would get.
+//! The trial is a dry run that creates a pod from the template, to learn which resources a new pod
+//! would get.
+//!
 //! Namespace defaults, admission policies and administrators change a pod's resources too. So the
-//! template is compared with the resources that the operator last gave the pod, not with those that
-//! the pod has.
+//! template is compared with the resources that the operator last gave the pod, not with the pod's
+//! actual resources.
 
 mod kubelet_progress;
 mod memory;
@@ -65,7 +68,7 @@ pub(crate) fn resize(pass: &Pass<'_>) -> Step {
     let mut next = Vec::new();
     for node in &pass.ring.nodes {
         if lacks_memory(pass.cluster, pass.ring, node).is_some() {
-            // The size of the data is left out, because it changes with every write.
+            // Leave the size of the data out of the message, because it changes with every write.
             let message = format!(
                 "node {} keeps the memory it has: its data takes more than the {} MiB that spec.store would leave it, with which it and its replicas would refuse every write. Give the stores more, delete keys, or set a maxmemory-policy that evicts them",
                 node.name,
@@ -175,8 +178,8 @@ fn amounts(of: &ResourceRequirements) -> impl Iterator<Item = (List, &String, &Q
 }
 
 impl Resources {
-    /// These resources, for the containers of `ours` only. Any other container was injected by
-    /// somebody else.
+    /// These resources, limited to the containers that `ours` has. That leaves out containers which
+    /// somebody else has injected.
     fn only(&self, ours: &Self) -> Self {
         let only = |all: &ByContainer, ours: &ByContainer| {
             let is_ours = |(name, _): &&(String, ResourceRequirements)| given(ours, name).is_some();
@@ -205,8 +208,8 @@ impl Resources {
     }
 }
 
-/// How a node's pod compares with its rack's template. A pod is left alone while the `StatefulSet`
-/// controller lags, or while its data needs its present memory.
+/// How a node's pod compares with its rack's template. The pod counts as up to date while the
+/// `StatefulSet` controller lags, or while the spec has too little memory for the pod's data.
 pub(crate) fn fit(pass: &Pass<'_>, node: &Node<'_>) -> Fit {
     let Some((set, pod)) = node.set.zip(node.pod).filter(|_| !node.terminating()) else {
         return Fit::Same;
@@ -243,7 +246,8 @@ pub(crate) fn fit(pass: &Pass<'_>, node: &Node<'_>) -> Fit {
     let goal = match successor_check::last_result(pass, node) {
         Successor::Comes(Some(admitted)) => admitted.only(&wanted),
         Successor::Comes(None) => namespace_defaults::added_to(&wanted, pod),
-        // The step `resize` runs the dry run, and reports a refusal.
+        // Ask for a resize anyway. The function `resize` runs the dry run of a new pod first, and
+        // reports a refusal.
         Successor::Untried | Successor::Refused => return Fit::Resize(wanted, digest),
     };
     if !names_all(&goal, &has) {
@@ -373,7 +377,7 @@ mod tests {
         assert_eq!(max_memory(&world, "ring-a-0"), GIB / 100 * 65);
         assert_eq!(has(&world, "ring-a-0"), Some(GIB));
         assert_eq!(world.reasons(), ["MemoryInUse"; 3]);
-        // A store keeps its memory while it is down, and so does a new pod.
+        // A store keeps its `maxmemory` while it is down, and a new pod gets the same value.
         world
             .broken
             .insert("ring-b-0".to_owned(), FINDING_STORE_CRASHING);
