@@ -1,8 +1,10 @@
-//! When a replica uploads its backlog to the point-in-time archive, and when it begins a new chain.
+//! Decides when a replica uploads its backlog (its recent log entries) to the point-in-time
+//! archive, and when it begins a new chain.
 //!
-//! A *chain* is a backup plus the unbroken series of log segments that follow it. Its *head* is an
-//! object in the bucket that records how far the archive of one token reaches. In each *round*, a
-//! replica reads the head, and may upload a segment and advance the head.
+//! A *segment* is an uploaded piece of the log. A *chain* is a backup plus the unbroken series of
+//! segments that follow it. The *head* is an object in the bucket that records how far the archive
+//! of one token reaches. In each *round*, a replica reads the head, and may upload a segment and
+//! advance the head.
 //!
 //! Uploads take no lock. Two replicas that upload at once only cause overlapping segments. A new
 //! chain costs a backup and leaves a period that cannot be restored, so it is the last resort.
@@ -19,13 +21,15 @@ use std::time::Duration;
 use dynomite_api::contract::{EngineState, NodePhase, NodeReport};
 use dynomite_protocol::order::OrderRole;
 
-/// The backoff after a round that could not extend the archive.
+/// The backoff after an attempt that could not extend the archive.
 const RETRY_BACKOFF: Duration = Duration::from_secs(2);
-/// How long the leader allows a follower for one upload.
+/// How long the leader waits for a follower to upload log entries that the leader does not have.
 const FOLLOWER_UPLOAD_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long an engine may need to write its last entries to the backlog.
+/// How long an engine may need to write its last log entries to the backlog, from which they are
+/// uploaded.
 const FLUSH_DELAY: Duration = Duration::from_millis(500);
-/// The longest time between two writes of a head in an idle ring.
+/// The longest time between two updates of the archive's head (its end marker in the bucket) while
+/// the ring gets no writes.
 const IDLE_HEAD_INTERVAL: Duration = Duration::from_mins(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +38,7 @@ pub enum ArchiveRole {
     Leader,
     /// Any other replica, including a replica whose engine is down.
     Follower,
-    /// A node that is held out of service, so that its backlog gets no more entries.
+    /// A node that is out of service, so that it gets no more log entries to archive.
     Resting,
 }
 
@@ -53,20 +57,22 @@ impl ArchiveRole {
     }
 }
 
-/// The result of one archiving round.
+/// The result of one attempt to extend the archive. The *head* is the object in the bucket that
+/// records where the archive ends. The *backlog* is the node's own copy of the recent log entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ArchiveOutcome {
-    /// The node has only read the head.
+    /// The node has only read the head, and has not tried to upload.
     Watched,
     /// The head has advanced, and more entries are waiting to be uploaded.
     More,
-    /// The head is at the end of the backlog.
+    /// The archive has all entries of the backlog.
     Complete,
-    /// The head is beyond the end of the backlog.
+    /// The archive already reaches beyond the end of this node's backlog.
     Behind,
-    /// The backlog lacks the entries after the head. Another replica may have them.
+    /// The backlog does not have the entries that come next in the archive. Another replica may
+    /// have them.
     Gap,
-    /// No replica can continue the chain, or there is no chain.
+    /// No replica can continue the archive without a gap, or the archive has no base backup yet.
     Broken,
     Failed,
 }
@@ -74,26 +80,28 @@ pub enum ArchiveOutcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ArchiveStep {
     Wait(Duration),
-    /// Report that the node has archived its whole backlog, and wait.
+    /// Report that the node has archived all its log entries, and wait.
     Drained(Duration),
     BeginChain,
 }
 
-/// The archiving decisions of one replica. A duty lasts until the replica's role or its archiving
-/// order from the operator changes.
+/// Decides when one replica uploads to the archive. The sidecar creates a new value whenever the
+/// replica's role or the operator's archiving instructions change.
 #[derive(Clone, Debug)]
 pub struct ArchiveDuty {
     role: ArchiveRole,
     interval: Duration,
-    /// When another replica was last seen to have written the head.
+    /// When this node last saw that another replica had written the head, the object that records
+    /// where the archive ends.
     moved_at: Duration,
-    /// Since when the head has been stuck: the bucket is reachable, but no replica advances the
-    /// head.
+    /// Since when the archive has been stuck, which means that the bucket is reachable but no
+    /// replica extends the archive.
     stuck_since: Option<Duration>,
 }
 
 impl ArchiveDuty {
-    /// Creates the duty. All times count from this moment.
+    /// Starts archiving in a role. All times that the caller passes in later count from this
+    /// moment.
     pub fn new(role: ArchiveRole, interval: Duration) -> Self {
         Self {
             role,
@@ -103,12 +111,13 @@ impl ArchiveDuty {
         }
     }
 
-    /// How often a follower polls the head. A working leader updates the head within this interval.
+    /// How often a follower polls the archive's head (its end marker). A working leader updates the
+    /// head within this interval.
     pub fn follower_poll_interval(&self) -> Duration {
         self.interval * 3 / 2 + RETRY_BACKOFF
     }
 
-    /// Another replica has written the head.
+    /// Records that another replica has extended the archive.
     pub fn note_moved_head(&mut self, now: Duration) {
         (self.moved_at, self.stuck_since) = (now, None);
     }
@@ -117,26 +126,28 @@ impl ArchiveDuty {
         self.role != ArchiveRole::Follower || now >= self.moved_at + self.follower_poll_interval()
     }
 
-    /// How often an idle leader polls its backlog and the heads of the other tokens. All leaders
-    /// learn of a write within three polls, which take only a little longer than one archive
-    /// interval.
+    /// How often an idle leader checks for new writes, in its own log and in the archives of the
+    /// other tokens. All leaders learn of a write within three polls, which take only a little
+    /// longer than one archive interval.
     pub fn idle_poll_interval(&self) -> Duration {
         self.interval * 2 / 5
     }
 
-    /// Whether a leader counts as idle, given the time since its last segment. Until it does, the
-    /// leaders of the other tokens keep updating their heads, so that their heads pass the time of
-    /// that segment.
+    /// Whether a leader counts as idle, given the time since it last uploaded log entries. Until it
+    /// is idle, the leaders of the other tokens keep updating their archives' heads (end markers).
+    /// That makes the whole ring restorable up to the time of that upload.
     pub fn is_idle(&self, since_segment: Duration) -> bool {
         self.role == ArchiveRole::Leader && since_segment >= 2 * self.interval
     }
 
-    /// Whether an idle leader may stay idle, given the time since its last round.
+    /// Whether an idle leader may keep leaving its archive unchanged, given the time since its last
+    /// update.
     pub fn may_idle(&self, since_round: Duration) -> bool {
         since_round + self.idle_poll_interval() < IDLE_HEAD_INTERVAL
     }
 
-    /// The next step after a round that ran from `began` until `now`.
+    /// Decides what to do after an attempt to extend the archive, which ran from `began` until
+    /// `now`.
     pub fn next(&mut self, outcome: ArchiveOutcome, began: Duration, now: Duration) -> ArchiveStep {
         use ArchiveOutcome::{Behind, Broken, Complete, Failed, Gap, More, Watched};
         use ArchiveRole::{Follower, Leader, Resting};
@@ -148,8 +159,8 @@ impl ArchiveDuty {
             (Resting, Complete | Behind) if began < FLUSH_DELAY => FLUSH_DELAY,
             (Resting, Complete | Behind) => return ArchiveStep::Drained(self.interval),
             (Leader, Complete) => (began + self.interval).saturating_sub(now),
-            // A follower may have the missing entries. Wait for it: it needs two polls to see that
-            // the head is stuck, and then time to upload.
+            // Wait, because a follower may have the missing entries. A follower needs two polls to
+            // see that the archive is stuck, and then time to upload.
             (Leader, Gap | Behind)
                 if now
                     < stuck_since + 2 * self.follower_poll_interval() + FOLLOWER_UPLOAD_TIMEOUT =>
@@ -158,8 +169,9 @@ impl ArchiveDuty {
                 RETRY_BACKOFF
             }
             (Leader, Gap | Behind | Broken) => {
-                // A new chain cannot begin until the log has a timestamp. Keep `stuck_since`, so
-                // that the next round tries again without waiting.
+                // Starting a new chain (a new backup and its log) fails until the log has a
+                // timestamp. So keep `stuck_since`, which lets the next attempt try again without
+                // waiting for a follower.
                 self.stuck_since = Some(stuck_since);
                 return ArchiveStep::BeginChain;
             }

@@ -1,7 +1,7 @@
-//! The memory that a donor needs for a copy-on-write snapshot.
+//! Estimates the memory that a donor needs while another node copies it.
 //!
-//! During a copy the store forks, so modified pages exist twice, and new
-//! writes are buffered for the replica.
+//! During a copy the store forks, so modified pages exist twice. The store also buffers new writes
+//! for the node that copies it.
 //!
 //! By default `maxmemory` is 65 % of the container's memory. With a full store, modified pages take
 //! up to 16 % and the buffer up to 13 %. That leaves 6 % for the process itself.
@@ -12,10 +12,11 @@ use dynomite_api::settings::replica_buffer_bytes;
 /// about a minute, and most data is not written within a minute.
 const WRITTEN: u64 = 4;
 
-/// The value of `client-output-buffer-limit` for a store with `max_memory` bytes; 0 means no memory limit.
+/// The value of `client-output-buffer-limit` for a store whose memory limit is `max_memory` bytes
+/// (0 for no limit).
 ///
-/// By default a store disconnects a replica that has had 64 MB buffered for a minute. That breaks
-/// every longer copy under moderate writes, so this value has no such soft limit.
+/// By default a store disconnects a replica that has had 64 MB buffered for a minute. That would
+/// break every longer copy under moderate writes, so this value has no such soft limit.
 pub fn buffer_limit(max_memory: u64) -> String {
     format!("replica {} 0 0", replica_buffer_bytes(max_memory))
 }
@@ -30,8 +31,8 @@ pub struct NoRoomForCopy {
     limit: u64,
 }
 
-/// Checks that a store which uses `used` bytes of its container's `limit` has enough free memory to
-/// fork for a copy.
+/// Checks that a store has enough free memory to fork for a copy. It uses `used` bytes of its
+/// container's memory `limit`.
 pub fn room_for_copy(used: u64, limit: u64) -> Result<(), NoRoomForCopy> {
     if used.saturating_add(used / WRITTEN) > limit {
         return Err(NoRoomForCopy { used, limit });

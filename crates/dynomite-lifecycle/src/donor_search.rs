@@ -1,8 +1,9 @@
-//! A round-robin search for a donor, before the node discards data that only a copy can bring back.
+//! Searches for a working donor, round-robin, before the node discards data that only a copy can
+//! bring back.
 //!
-//! The desired document lists every possible donor, including unreachable and unproven ones. A node
-//! must work without the operator, so it checks the donors itself. Otherwise a fault of all
-//! replicas at once, such as stalled storage or full volumes, would destroy the last copy.
+//! The operator lists every possible donor, including unreachable and unproven ones. A node must
+//! work without the operator, so it checks the donors itself. Otherwise a fault of all replicas at
+//! once, such as stalled storage or full volumes, would destroy the last copy.
 //!
 //! The node discards data only once a donor has agreed to a copy, responds and accepts writes. A
 //! node that is itself searching for a donor does not qualify.
@@ -23,26 +24,28 @@ use crate::time::{after, elapsed};
 const ROUND_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_ROUND_BACKOFF: Duration = Duration::from_secs(10);
 
-/// The state of the search, while the node waits for a donor.
+/// The state of the search for a donor that agrees to be copied.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DonorSearch {
-    /// The request in flight, and when it was sent.
+    /// The unanswered request to a donor, and when it was sent.
     asked: Option<(CommandId, Timestamp)>,
     /// When the next donor is asked; `None` while no search runs.
     at: Option<Timestamp>,
     refusals: u32,
     refusal: String,
-    /// How many donors have agreed since the last refusal.
+    /// How many donors have agreed to a copy since the last refusal.
     grants: u32,
-    /// Whether a donor agreed in the current event.
+    /// Whether a donor has agreed to a copy during the event that is being handled.
     granted: bool,
-    /// Whether the search was polled during the current event. If not, the search ends.
+    /// Whether any component has called `poll` during the event that is being handled. If not, the
+    /// search ends.
     awaited: bool,
 }
 
 impl DonorSearch {
-    /// Continues the search; call it with every event, or the search ends. When a donor has just
-    /// agreed, returns the number of earlier refusals. That result is valid only for this event.
+    /// Continues the search for a donor. Call this on every event, or the search ends. Returns
+    /// `Some` only during the event in which a donor has agreed, with the number of earlier
+    /// refusals.
     pub(crate) fn poll(&mut self, cx: &mut Context) -> Option<u32> {
         let at = *self.at.get_or_insert(cx.now);
         self.awaited = true;
@@ -77,17 +80,19 @@ impl DonorSearch {
         self.refusals as usize >= cx.desired.donors().len()
     }
 
-    /// Whether all donors have agreed in a row.
+    /// Whether all donors have agreed to a copy, with no refusal in between.
     pub(crate) fn all_agreed(&self, cx: &Context) -> bool {
         self.grants as usize >= cx.desired.donors().len()
     }
 
-    /// Completes the request in flight if its ID is `id`. Returns whether it was.
+    /// Whether `id` identifies the unanswered request to a donor. If so, marks that request as
+    /// answered.
     pub(crate) fn finish_request(&mut self, id: CommandId) -> bool {
         self.asked.take_if(|(asked, _)| *asked == id).is_some()
     }
 
-    /// A donor has agreed, and its store has answered.
+    /// Handles the answer of a donor's store. The donor counts as having agreed only if its store
+    /// is a primary that accepts writes.
     pub(crate) fn handle_donor(&mut self, cx: &Context, donor: &DonorObservation) {
         let own = cx.store.last().map(|info| &info.facts.run_id);
         if !donor.primary || own == Some(&donor.run_id) {
@@ -98,14 +103,14 @@ impl DonorSearch {
         }
         self.granted = true;
         self.grants = self.grants.saturating_add(1);
-        // Until all donors have agreed, the next donor is asked at once.
+        // Ask the next donor at once, and back off only after all donors have agreed.
         if self.all_agreed(cx) {
             self.at = Some(after(cx.now, round_backoff(1)));
         }
     }
 
-    /// Handles a donor whose sidecar refused or was unreachable. The connection closes afterwards,
-    /// but this event has the more helpful error message.
+    /// Handles a donor whose sidecar refused the copy or was unreachable. The request to that donor
+    /// fails afterwards too, but this event has the more helpful error message.
     pub(crate) fn handle_refusal(&mut self, cx: &Context, donor: &str, why: &str) {
         if self.asked.is_some() && self.donor(cx).is_some_and(|it| it.name == donor) {
             self.skip_donor(cx, why);
@@ -125,7 +130,8 @@ impl DonorSearch {
         }
     }
 
-    /// Ends the search if the current event did not need it.
+    /// Called at the end of each event. Ends the search if no component has polled it during the
+    /// event.
     pub(crate) fn end_event(&mut self) {
         self.granted = false;
         if !std::mem::take(&mut self.awaited) {

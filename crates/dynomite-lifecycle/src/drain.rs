@@ -1,4 +1,4 @@
-//! A graceful shutdown with connection draining.
+//! Shuts the node down gracefully, with connection draining.
 //!
 //! The node leaves the endpoints, hands over leadership, and finishes open requests. It puts the
 //! engine on standby, and passes its unreplicated writes to another replica. Then it stops the
@@ -25,25 +25,26 @@ const QUIET_WINDOW: Duration = Duration::from_secs(1);
 /// exits.
 const CLIENT_DRAIN_TIMEOUT: Duration = Duration::from_secs(6);
 /// The longest wait for a leader to hand over leadership while it still serves. Its engine learns
-/// of the shutdown within a second, and gives open `WATCH` transactions another second.
+/// of the shutdown within a second, and then gives open `WATCH` transactions another second.
 const YIELD_TIMEOUT: Duration = Duration::from_secs(3);
-/// The longest wait for the store to write freshly copied data to its files. Until then the volume
-/// has no account of its writes, so a recovery would ignore them.
+/// The longest wait for the store to write freshly copied data to its files. Until then, nothing on
+/// the volume records which writes the node has, so a recovery after a loss of all replicas would
+/// ignore them.
 const REWRITE_TIMEOUT: Duration = Duration::from_secs(15);
 /// After this long, an engine that does not go to standby is stopped anyway.
 const STANDBY_TIMEOUT: Duration = Duration::from_secs(1);
-/// This long after the shutdown begins, the node stops trying to pass on its unreplicated `DC_ONE`
-/// writes. The store needs the rest of the pod's grace period.
+/// This long after the shutdown begins, the node stops trying to pass its unreplicated `DC_ONE`
+/// writes to another replica. The store needs the rest of the pod's grace period to save.
 const MERGE_TIMEOUT: Duration = Duration::from_secs(30);
-/// After this long on standby, a leader has handed over leadership, and has learnt which entries
-/// its successor has.
+/// How long a leader needs on standby to hand over leadership, and to learn which log entries its
+/// successor has.
 const HANDOVER_DURATION: Duration = Duration::from_secs(2);
-/// The operator reads the report of a terminating pod within this time.
+/// How long the operator may need to read the status report of a terminating pod.
 const REPORT_DELAY: Duration = Duration::from_secs(3);
 /// How long the engine gets to exit. It has nothing to save.
 pub(crate) const ENGINE_GRACE_PERIOD: Duration = Duration::from_secs(3);
-/// How long the store gets to save its data. Its launcher caps this at the rest of the pod's grace
-/// period.
+/// How long the store gets to save its data. The launcher (the store's parent process) caps this at
+/// the rest of the pod's grace period.
 const STORE_GRACE_PERIOD: Duration = Duration::from_mins(2);
 
 #[derive(Clone, Debug)]
@@ -51,12 +52,13 @@ pub(crate) struct Drain {
     begun: Timestamp,
     /// Whether the sidecar itself exits afterwards.
     exit: bool,
-    /// The time of the proof that the node had when the shutdown began.
+    /// When the node got the proof that it had at the start of the shutdown.
     proven_since: Option<Timestamp>,
-    /// Whether a container has restarted during the shutdown. That shows that only the container
-    /// was terminated, not the pod. The node then starts again after both processes have exited.
+    /// Whether a container has come back during the shutdown. That shows that only the container
+    /// was terminated, and not the pod. The node then starts again after the store and the engine
+    /// have exited.
     back: bool,
-    /// The final account of the writes in the store's files. It is saved after the store has
+    /// The final checkpoint of which writes the store's files hold. It is saved after the store has
     /// exited.
     account: Option<Account>,
     step: DrainStep,
@@ -65,31 +67,31 @@ pub(crate) struct Drain {
 /// The steps of a shutdown, in order.
 #[derive(Clone, Debug)]
 enum DrainStep {
-    /// Clients move to other nodes, and open requests finish. The node still serves under this
-    /// proof.
+    /// Clients move to other nodes, and open requests finish. The node still serves, so it keeps
+    /// its proof here.
     Quiet(ClientDrain, ProofRecord),
     /// The sidecar has restarted during the shutdown, and has no proof. The engine may still be
-    /// serving, and waiting for its unreplicated writes to be merged.
+    /// serving, while it waits for a leader to take over its unreplicated writes.
     Resumed,
-    /// The engine is ordered to standby.
+    /// The sidecar puts the engine on standby.
     Standby {
         since: Timestamp,
     },
-    /// The engine serves again, because a leader can merge this node's unreplicated writes only
-    /// while the node serves.
+    /// The engine serves again, so that the leader can merge this node's unreplicated writes into
+    /// its log. That is possible only while the node serves.
     Merge {
         since: Timestamp,
     },
     Engine,
     Store,
-    /// The final account of the writes in the store's files is being saved to disk.
+    /// The final checkpoint of which writes the store's files hold is being saved to disk.
     Account,
     /// Both processes have exited.
     Stopped,
 }
 
 impl Drain {
-    /// Starts the shutdown. Only a node that serves has clients to wait for.
+    /// Starts the shutdown. The node waits for its clients to leave only if it is serving.
     pub(crate) fn begin(cx: &mut Context, proof: Option<&ProofRecord>, serves: bool) -> Self {
         let (step, account) = match proof {
             Some(proof) if serves => (DrainStep::Quiet(ClientDrain::new(cx), proof.clone()), None),
@@ -120,9 +122,9 @@ impl Drain {
         self.back = false;
     }
 
-    /// Handles a launcher that connects during the shutdown. That means that only its container was
-    /// terminated, and has restarted in the same pod. The node starts again, at the latest once its
-    /// store has saved.
+    /// Handles a launcher (the parent process of the store or the engine) that connects during the
+    /// shutdown. This means that only its container was terminated, and has restarted in the same
+    /// pod. The node starts again, at the latest once its store has saved.
     pub(crate) fn handle_launcher(&mut self) -> Option<Next> {
         self.back = true;
         (self.is_stopped() && !self.exit).then_some(Next::Restart)
@@ -132,7 +134,7 @@ impl Drain {
         matches!(self.step, DrainStep::Stopped)
     }
 
-    /// The proof under which the last requests are answered.
+    /// The node's proof, as long as the node still answers its last requests.
     pub(crate) fn proof(&self) -> Option<&ProofRecord> {
         match &self.step {
             DrainStep::Quiet(_, proof) => Some(proof),
@@ -171,7 +173,8 @@ impl Drain {
                 {
                     return None;
                 }
-                // A store that was catching up has no proof, and must not serve for a merge.
+                // Stop the engine at once if the store was still catching up. Such a store has no
+                // proof, so it must not serve again to pass on unreplicated writes.
                 if cx.order_facts().is_none_or(|it| it.resumption.is_some()) {
                     DrainStep::Engine
                 } else {
@@ -185,8 +188,8 @@ impl Drain {
                 DrainStep::Merge { since: cx.now }
             }
             DrainStep::Merge { since } => {
-                // A leader with clients always has some unreplicated writes. So the wait also ends
-                // once the node is in sync with its replicas.
+                // Stop waiting once the node is in sync with its replicas, even if it has
+                // unreplicated writes. A leader with clients always has some.
                 let is_in_step = cx.order_facts().is_some_and(OrderFacts::is_in_step);
                 if lone.is_some() && (!is_in_step || elapsed(cx.now, *since) < HANDOVER_DURATION) {
                     if cx.engine_state() == Some(EngineState::Standby) {
@@ -219,8 +222,9 @@ impl Drain {
                 }
                 cx.outbox.abandon();
                 let has_saved = cx.store_process.has_stopped_cleanly();
-                // If the store did not finish its last snapshot, the previous snapshot remains. The
-                // account on disk already describes that snapshot.
+                // Save the final checkpoint only if the files have the last writes. If the store
+                // did not finish its last RDB snapshot, the previous snapshot remains, and the
+                // checkpoint on disk already describes it.
                 let is_in_files = has_saved || cx.record.persistence() != Persistence::Rdb;
                 if let Some(mut account) = self.account.take().filter(|_| is_in_files) {
                     account.complete &= has_saved && !cx.volume.has_flaw();
@@ -256,26 +260,28 @@ fn writes_at_one(cx: &Context) -> bool {
 }
 
 /// The unreplicated log entries that the node should pass on before it stops. They matter even if
-/// none was acknowledged to a client. The node's log after a restart would begin beyond the entry
-/// from which the other replicas continue, so it could not merge their writes.
+/// no client got an acknowledgement for them. After a restart, this node's log would begin after
+/// the last entry that it shares with the other replicas. It could then not merge their writes.
 fn lone_writes(cx: &Context) -> Option<LoneWrites> {
     let lone = cx.order_facts()?.lone_writes;
     lone.filter(|it| it.has_taker && (it.count > 0 || writes_at_one(cx)))
 }
 
-/// Whether the node must keep serving for a merge. During a partition, each side may accept its own
-/// `DC_ONE` writes. These are merged only while both sides serve.
+/// Whether the node must keep serving until diverged logs are merged. During a partition, each side
+/// may accept its own `DC_ONE` writes. The leader can merge these writes only while both sides
+/// serve.
 fn awaits_merge(cx: &Context) -> bool {
     cx.order_facts().is_some_and(|it| {
         it.awaits_writes && writes_at_one(cx) || lone_writes(cx).is_some() && !it.is_in_step()
     })
 }
 
-/// The wait for clients to move to other nodes, after this node has left the endpoints.
+/// Tracks whether clients have moved to other nodes, after this node has left the Service's
+/// endpoints.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ClientDrain {
     since: Timestamp,
-    /// The last request count, and since when it is unchanged.
+    /// The engine's last count of client requests, and since when that count is unchanged.
     still: Option<(u64, Timestamp)>,
 }
 
@@ -305,8 +311,9 @@ impl ClientDrain {
     }
 }
 
-/// Whether the engine has just recorded lost writes, which the operator may not have read yet. Only
-/// the engines' memory holds that record, and all engines may be stopping, as for a hibernation.
+/// Whether the engine has just recorded lost writes, which the operator may not have read yet. The
+/// shutdown then waits, because the loss is recorded only in the engines' memory. All engines may
+/// be stopping at once, as when the ring hibernates.
 fn has_fresh_loss(cx: &Context) -> bool {
     let losses = cx.order_facts().and_then(|it| it.losses.as_ref());
     let age = |loss: &Loss| cx.now.as_millisecond().abs_diff(loss.at.cast_signed());

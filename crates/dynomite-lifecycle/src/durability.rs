@@ -1,5 +1,5 @@
-//! How `durability: Disk` changes a node's lifecycle. The node's files may hold the last copy of an
-//! acknowledged write.
+//! Implements the rules that `durability: Disk` adds to a node's lifecycle. In such a *durable*
+//! ring, the node's files may hold the last copy of an acknowledged write.
 //!
 //! | step | without `Disk` | with `Disk` |
 //! |---|---|---|
@@ -18,8 +18,8 @@ use crate::event::DonorObservation;
 /// started need a moment to connect to each other.
 const UNREACHABLE_THRESHOLD_SECONDS: u64 = 5;
 
-/// The log position in the store's files, if the node can take part with it in an election of a
-/// durable ring.
+/// The log position in the store's files, if the node may use that position in a leader election
+/// under `durability: Disk`.
 pub(crate) fn files(cx: &Context) -> Option<AppliedPosition> {
     let copies = cx.store.last()?.facts.role != StoreRole::Primary;
     let found = cx.applied_position().found().copied();
@@ -27,13 +27,13 @@ pub(crate) fn files(cx: &Context) -> Option<AppliedPosition> {
 }
 
 /// Whether the node must first read the log position in its files. Only that position shows whether
-/// a copy may replace the files.
+/// a copy from a donor may safely replace the files.
 pub(crate) fn awaits_position(cx: &Context) -> bool {
     cx.desired.recovers_from_disk() && cx.applied_position() == StoredPosition::Unread
 }
 
-/// Whether, in a durable ring, this node's files and the donor belong to the same log history. Such
-/// a donor has discarded no write.
+/// Whether this node's files and the donor belong to the same log history (the same continuous
+/// log), under `durability: Disk`. Such a donor has discarded no write.
 pub(crate) fn shares_history(cx: &Context, donor: &DonorObservation) -> bool {
     let theirs = donor.order.as_ref().and_then(|it| it.position);
     let is_same =
@@ -41,16 +41,18 @@ pub(crate) fn shares_history(cx: &Context, donor: &DonorObservation) -> bool {
     cx.desired.recovers_from_disk() && cx.applied_position().found().is_some_and(is_same)
 }
 
-/// How a donor's log position compares with this node's files, in a durable ring.
+/// How a donor's log position compares with the position in this node's files, under `durability:
+/// Disk`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Standing {
     /// Copying the donor destroys no acknowledged write.
     Sufficient,
-    /// The donor is missing some entries of these files, but is getting them from its leader.
+    /// The donor is missing some log entries that this node's files have, but is getting them from
+    /// its leader.
     CatchingUp,
-    /// These files may hold the last copy of a write. For example, A and B have entry 9 on disk and
-    /// lose power, and B never returns. C has only entry 8, and serves. So A must resume and be
-    /// elected, even if it has other reasons to copy.
+    /// This node's files may hold the last copy of a write. For example, A and B have entry 9 on
+    /// disk and lose power, and B never returns. C has only entry 8, and serves. So A must restart
+    /// from its own files and be elected, even if it has other reasons to copy a donor.
     Behind,
 }
 
@@ -73,8 +75,9 @@ pub(crate) fn standing(cx: &Context, donor: &DonorObservation) -> Standing {
     }
 }
 
-/// Whether this node was the leader, and a recovery has since chosen one of its followers, the
-/// donor, which reaches all other replicas.
+/// Whether this node's former followers can elect a leader without it. That is so if this node was
+/// the leader, the operator has since let the donor serve to recover the token, and the donor
+/// reaches all other replicas.
 pub(crate) fn followers_elect(
     cx: &Context,
     donor: &DonorObservation,
@@ -88,9 +91,9 @@ pub(crate) fn followers_elect(
         })
 }
 
-/// Whether the engine of a durable ring has lost track of its store. The node then drops its proof
-/// and resumes from its files. They still record a log position, and other replicas may need their
-/// writes.
+/// Whether the node must drop its proof and resume from its files. Under `durability: Disk`, it
+/// does so when the engine has lost track of which entries its store has applied. The files still
+/// record a log position, and other replicas may need the writes in them.
 pub(crate) fn must_return_to_files(cx: &Context) -> bool {
     cx.desired.recovers_from_disk() && cx.has_engine_lost_store()
 }

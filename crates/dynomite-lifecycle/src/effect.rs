@@ -1,4 +1,5 @@
-//! The state machine's output: immediate effects, and commands that get an answer.
+//! Defines what the lifecycle's state machine asks the sidecar to do. An *effect* is carried out at
+//! once, and a *command* also gets an answer.
 
 use std::time::Duration;
 
@@ -11,11 +12,11 @@ use crate::record::Record;
 /// An action that the sidecar carries out at once, in the given order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NodeEffect {
-    /// Write the configurations of both processes from the desired document;
-    /// answered by [`Rendered`](crate::Event::Rendered). The processes read them
-    /// only when they start.
+    /// Write the configuration files of the store and the engine from the desired state. Answered
+    /// by [`Rendered`](crate::Event::Rendered). The processes read these files only when they
+    /// start.
     Render,
-    /// Have the launcher start the process.
+    /// Have the process started by its launcher, which is the parent process in its container.
     Start(ProcessName),
     /// Have the launcher stop the process: SIGTERM, and SIGKILL after `grace`.
     Stop {
@@ -24,47 +25,48 @@ pub enum NodeEffect {
     },
     /// Move the store's socket away from the path that the engine connects to.
     Withdraw,
-    /// Resume forwarding the donor's replication stream to the store.
+    /// Resume forwarding the donor's replication stream to the store, after a pause.
     OpenStream,
-    /// Stop serving restore data to the store. The tunnel then carries only donors' replication
-    /// streams.
+    /// Stop serving a restore's data to the store. The tunnel (the sidecar's replication proxy)
+    /// then carries only donors' replication streams.
     EndProviding,
-    /// Save the record. Losing it costs a warm-up, never data.
+    /// Save the node record (the sidecar's state file) without waiting for the disk. Losing this
+    /// write costs a warm-up, but never data.
     Save(Box<Record>),
-    /// Do something that is answered by [`Done`](crate::Event::Done),
+    /// Carry out a command. The answer has the same id, and is one of [`Done`](crate::Event::Done),
     /// [`Donor`](crate::Event::Donor), [`Cut`](crate::Event::Cut),
-    /// [`Introduced`](crate::Event::Introduced) or [`Failed`](crate::Event::Failed)
-    /// with this id.
+    /// [`Introduced`](crate::Event::Introduced) and [`Failed`](crate::Event::Failed).
     Command(CommandId, Command),
     Note(Note),
     /// Everything is stopped, and the sidecar may exit.
     Exit,
 }
 
-/// An action that gets an answer.
+/// An action that the sidecar carries out, and then answers with an event.
 ///
-/// The commands to a component (the [`Addressee`]) and its health checks run in sequence. So an
-/// observation after the answer shows the result of the command.
+/// The sidecar runs the commands to a component (the [`Addressee`]) in sequence with that
+/// component's health checks. So a check after the answer shows the result of the command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// Save the record and sync it, before the node relies on it.
+    /// Save the node record (the sidecar's state file), and answer once it is synced to disk.
     Record(Box<Record>),
-    /// Move the store's files out of its directory, and keep them.
+    /// Move files that the store cannot load out of its directory, and keep them.
     SetAside,
     /// Move the store's files aside and keep them for a while, if the volume has enough free space
     /// for a donor's copy as well.
     KeepFiles,
     /// Rename the store's socket to the path that the engine connects to.
     Expose,
-    /// Make the store a replica of the donor, through the tunnel.
+    /// Make the store a replica of the donor. It connects through the tunnel, the sidecar's
+    /// replication proxy.
     CopyDonor,
-    /// Empty the store, and copy the donor's items while the engine applies writes.
+    /// Empty the store, and copy the donor's items key by key while the engine applies new writes.
     /// [`Filling`](crate::Event::Filling) reports the progress.
     Fill {
         /// The start of the warm-up attempt. The command fails when that attempt ends.
         began: Timestamp,
     },
-    /// Remove all items of a cache.
+    /// Remove all items from a store that is a cache.
     EmptyStore,
     /// Make the store a primary.
     Detach,
@@ -74,21 +76,22 @@ pub enum Command {
     SaveStore,
     /// Have the store begin to rewrite its append-only file.
     RewriteFiles,
-    /// Make the store a replica of its own engine, which feeds it the entries of the token's leader.
+    /// Make the store a Redis replica of its own engine, which streams the leader's log entries to
+    /// it.
     FollowFeed,
-    /// Start saving the store's data to a separate file. [`Data`](crate::Event::Data) reports the
-    /// progress.
+    /// Start saving the store's data to a separate file, so that a restore can be rolled back.
+    /// [`Data`](crate::Event::Data) reports the progress.
     SavePrevious {
-        /// UID of the restore it is saved for.
+        /// The UID of the restore before which the data is saved.
         restore: String,
     },
-    /// From now on, serve this data to the store through the tunnel, under a new replication id.
-    /// Answered by [`Provided`](crate::Event::Provided).
+    /// Make the tunnel (the sidecar's replication proxy) serve this data to the store like a Redis
+    /// primary, under a new replication id. Answered by [`Provided`](crate::Event::Provided).
     Provide {
         restore: String,
         which: WhichData,
     },
-    /// Read the donor's facts through the tunnel.
+    /// Query the state of the donor's store, through the tunnel.
     ReadDonor,
     /// Ask the other nodes of the datacenter whether their engines know this
     /// node's address; answered by [`Introduced`](crate::Event::Introduced).
@@ -96,22 +99,24 @@ pub enum Command {
     /// Pause the donor's replication stream at its current offset, on this connection and on any
     /// later connection.
     PauseStream,
-    /// Read a cut point from the donor: its replication offset, and the writes that its engine had
-    /// received by then. Answered by [`Cut`](crate::Event::Cut).
+    /// Ask the donor for a *cut point*, at which the warm-up switches from copying to live writes.
+    /// It consists of a replication offset, and the writes that the donor's engine had received by
+    /// then. Answered by [`Cut`](crate::Event::Cut).
     ReadCut,
     /// Ask the engine whether the writes that it has buffered (its capture) follow the given writes
     /// without a gap.
     CheckCapture(Box<Received>),
-    /// Forward the donor's stream up to this offset and no further. The command is done when the
-    /// store has been sent all of it.
+    /// Forward the donor's replication stream up to this offset and no further. The command is done
+    /// when all of that has been sent to the store.
     LetThrough {
         /// The replication id that the offset belongs to.
         history: String,
         /// The replication offset, in bytes.
         offset: u64,
     },
-    /// Have the engine count these writes as received, drop them from its buffer of captured
-    /// writes, and send the rest of that buffer to the store. The engine is then RESUMING.
+    /// Tell the engine that the store already has these writes. The engine counts them as received,
+    /// drops them from the writes that it has buffered, and sends the rest to the store. Its state
+    /// is then RESUMING.
     CommitCapture(Box<Received>),
     /// Have the engine resume from the log position in the store's files.
     Resume,
@@ -134,7 +139,7 @@ pub enum Addressee {
     Engine,
     /// The donor, or other nodes.
     Donor,
-    /// The tunnel that carries the donor's stream.
+    /// The sidecar's replication proxy, which carries the donor's stream to the store.
     Tunnel,
 }
 

@@ -1,5 +1,6 @@
-//! The state machine's input: events from the launchers, the store, the engine, the donor and the
-//! operator.
+//! Defines the events that the lifecycle's state machine handles. They come from the store, the
+//! engine, the donor, the operator and the *launchers*. A launcher is the parent process of the
+//! store or the engine, and starts and stops it for the sidecar.
 
 use std::time::Duration;
 
@@ -18,7 +19,8 @@ pub enum ProcessName {
 }
 
 impl ProcessName {
-    /// The name of its launcher: `launch <name>`, socket `<name>.sock`.
+    /// The name of the process, as used in its launcher's command `launch <name>` and socket
+    /// `<name>.sock`.
     pub fn name(self) -> &'static str {
         self.container().name()
     }
@@ -50,7 +52,7 @@ impl Container {
         }
     }
 
-    /// The field that sets the container's requests and limits.
+    /// The field of the DynomiteCluster that sets the container's resource requests and limits.
     pub(crate) fn resources(self) -> &'static str {
         match self {
             Self::Store => "spec.store.resources",
@@ -60,8 +62,8 @@ impl Container {
     }
 }
 
-/// A resource that a process has been short of in the last few seconds, as measured by its
-/// launcher.
+/// A resource that a process has been short of in the last few seconds, as measured in its
+/// container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Shortage {
     /// The process has mostly waited for CPU, because its container's CPU limit throttles it.
@@ -74,29 +76,30 @@ pub enum Shortage {
     Memory,
 }
 
-/// The exit description of a process that has exited successfully.
+/// How a launcher (the parent of the store or the engine) describes a successful exit of its
+/// process.
 pub(crate) const CLEAN_EXIT: &str = "exit status 0";
-/// Precedes the number of the signal that killed a process. Launchers of older releases report the
-/// signal only through this text.
+/// In the description of an exit, the text before the number of the signal that killed the process.
+/// Older releases report the signal only through this text.
 pub const KILLED_BY: &str = "killed by signal";
-/// The suffix of the exit description after a SIGKILL that the sidecar did not order.
+/// The suffix of an exit's description after a SIGKILL that the sidecar did not request.
 pub const MEMORY_SUSPECTED: &str = "out of memory is the usual cause";
 /// The suffix of the exit description after a SIGKILL that the kernel has counted as an OOM kill.
 pub const MEMORY_EXHAUSTED: &str = "it ran out of memory";
 
-/// A message of a launcher about its process.
+/// A message from a launcher about its child process, which is the store or the engine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProcessEvent {
     LauncherUp {
-        /// Whether the process already runs; then `Started` follows at once. Otherwise the launcher
-        /// waits for the command to start it.
+        /// Whether the process is already running. If so, `Started` follows at once. Otherwise the
+        /// launcher waits for the command to start it.
         running: bool,
     },
     Started {
         /// Its process id, in its own container.
         pid: u32,
-        /// Differs for every start of the process, also across restarts of launcher and container.
-        /// A new sidecar gets the same value for a process that kept running.
+        /// An ID for this run of the process. It differs for every start, also across restarts of
+        /// the container. A restarted sidecar gets the same ID for a process that kept running.
         incarnation: String,
         starts: u64,
     },
@@ -106,8 +109,8 @@ pub enum ProcessEvent {
         /// number.
         how: String,
     },
-    /// The container got SIGTERM. The launcher keeps the process running until the sidecar orders
-    /// it to stop.
+    /// The container got SIGTERM. The launcher (the parent process) keeps the store or engine
+    /// running until the sidecar tells it to stop.
     Terminating,
     /// The connection to the launcher is lost, so the state of its process is unknown.
     LauncherGone,
@@ -135,30 +138,31 @@ pub enum StoreObservation {
 )]
 pub struct StoreInfo {
     pub facts: StoreFacts,
-    /// Whether no database holds a key. If the ring has a home datacenter, the engine's internal
-    /// databases are ignored.
+    /// Whether no database holds a key. If the ring has a home datacenter, the databases that the
+    /// engine reserves for itself do not count.
     pub empty: bool,
     pub all_keys: u64,
-    /// Whether the store replicates from its own engine, which feeds it the leader's writes. Its
-    /// role then counts as primary.
+    /// Whether the store is a Redis replica of its own engine, which streams the leader's writes to
+    /// it. `facts` then reports its role as primary.
     pub is_fed: bool,
-    /// Whether the store's files hold the data that it has copied. A store rewrites its append-only
-    /// file after a copy. If it exits before that, it loads the older data at its next start.
+    /// Whether the data that the store has copied from a donor is also in its files. A store
+    /// rewrites its append-only file after a copy. If it exits before that, it loads the older data
+    /// at its next start.
     pub durable: bool,
     /// Whether a disk write has failed, after which the store accepts no writes until it restarts.
-    /// Its files hold all of its data.
+    /// The restart loses nothing, because its files hold all of its data.
     pub needs_restart: bool,
-    /// The log position that the store's data records. It is read only while the node has no proof,
-    /// and may have been copied from a donor.
+    /// The log position that is saved in the store's data. The sidecar reads it only while the node
+    /// has no proof. It may have been copied from a donor together with the data.
     pub applied_position: StoredPosition,
-    /// Changes since the last snapshot. The count grows while writes arrive.
+    /// The number of changes since the last snapshot. It grows while writes arrive.
     pub changes: u64,
     pub saving: bool,
     /// When the store last saved a snapshot, in Unix seconds by its own clock.
     pub saved_at: Option<u64>,
     /// Whether the last rewrite of the append-only file failed.
     pub log_failed: bool,
-    /// Present while the store keeps an append-only file.
+    /// The sizes of the store's append-only file; `None` if it keeps none.
     pub append_file: Option<AppendFile>,
     /// How many writes the store has refused for lack of memory since its start.
     pub refused_writes: u64,
@@ -167,8 +171,8 @@ pub struct StoreInfo {
     pub replication_id: String,
     /// The replication link to the donor, while the store is a replica.
     pub link: Option<ReplicaLink>,
-    /// The previous replication id, and the offset in bytes that was reached under it; `None` if
-    /// the store does not report them.
+    /// Where the store stopped following its last primary, as the replication id and the offset in
+    /// bytes. `None` if the store does not report them.
     pub left: Option<(String, u64)>,
 }
 
@@ -195,7 +199,8 @@ pub enum FileFlaw {
     Loaded,
 }
 
-/// Why the store's files could not be repaired. The numbers are bytes.
+/// Why the sidecar could not repair the store's files before the store's start. The numbers are
+/// bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unmended {
     /// The files have a hole, and the volume has too little free space for a repaired copy.
@@ -216,7 +221,7 @@ pub struct VolumeUse {
     pub own_bytes: Option<u64>,
 }
 
-/// A replica's view of its donor.
+/// The state of the store's replication link to its donor.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplicaLink {
     /// Whether the replication link is up.
@@ -229,7 +234,7 @@ pub struct ReplicaLink {
     pub bytes_total: Option<u64>,
     /// How many full syncs have begun since the sidecar started.
     pub copies: u64,
-    /// How far this replica has applied the stream, bytes.
+    /// The replication offset that the store has applied, in bytes.
     pub offset: u64,
 }
 
@@ -243,7 +248,7 @@ pub enum EngineObservation {
     Slow,
 }
 
-/// The answers of the engine's REST interface and client port.
+/// The engine's answers to a health check, from its REST interface and its client port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EngineInfo {
     pub facts: EngineFacts,
@@ -267,27 +272,28 @@ pub enum PingAnswer {
     Slow,
 }
 
-/// The facts of the donor's store, read through the replication tunnel.
+/// The state of the donor's store, as this node's sidecar has read it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DonorObservation {
     /// The store's run id, which changes with every restart.
     pub run_id: String,
     pub replication_id: String,
-    /// Its `master_repl_offset`, bytes.
+    /// The store's `master_repl_offset`, in bytes.
     pub offset: u64,
-    /// Keys in all databases of the clients.
+    /// The number of keys in all databases that clients can use.
     pub keys: u64,
     pub primary: bool,
     /// The memory that the data uses, in bytes; 0 if the store does not report it.
     pub data_bytes: u64,
     /// The error that the store returns for writes, if it refuses them.
     pub refuses: Option<String>,
-    /// When the donor's data was last accepted without a proof; `None` if this was not requested.
+    /// When the operator last let the donor's data serve although it had no proof; `None` if this
+    /// was not requested.
     pub accepted: Option<Timestamp>,
-    /// The report of the donor's engine, if it was requested.
+    /// The state of the log in the donor's engine, if it was requested.
     pub order: Option<Box<OrderFacts>>,
-    /// The donor's node report, if it was requested. In a classical ring, the reports of the other
-    /// donors are included.
+    /// The donor's status report, if it was requested. In a leaderless ring, the reports of the
+    /// other donors are included.
     pub reports: Vec<NodeReport>,
 }
 
@@ -295,18 +301,20 @@ pub struct DonorObservation {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FillProgress {
     pub bytes_done: u64,
-    /// `None` while the donor lists its keys.
+    /// The size of the copy; `None` while the donor is still listing its keys.
     pub bytes_total: Option<u64>,
-    /// The percentage of the donor's items that did not fit into the store. Only the final report
-    /// has it.
+    /// The percentage of the donor's items that did not fit into the store. It is set only in the
+    /// last progress report.
     pub lost_percent: Option<u64>,
 }
 
-/// The donor's answer to a request for a cut point: where the copy ends and live writes take over.
+/// The donor's answer to a request for a *cut point*, at which the copy ends and live writes take
+/// over.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CutObservation {
     Cut(Box<CutPoint>),
-    /// The donor's engine does not number writes, so it cannot report which it has received.
+    /// The donor's engine gives writes no sequence numbers, so it cannot report which writes it has
+    /// received.
     Unnumbered {
         why: String,
     },
@@ -327,16 +335,16 @@ impl SettingFault {
     }
 }
 
-/// Data that a store can load instead of a donor's stream.
+/// Which data the store loads during a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WhichData {
-    /// The staged data of a backup.
+    /// A backup that has been downloaded to the node (staged).
     Staged,
-    /// The node's own data, saved before a restore.
+    /// The node's own data, saved before the restore so that it can be rolled back.
     Previous,
 }
 
-/// The progress of staged or saved data.
+/// The progress of downloading a backup, or of saving the node's own data before a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DataObservation {
     Missing,
@@ -360,12 +368,13 @@ pub enum DataObservation {
     },
 }
 
-/// Data that the tunnel serves as soon as the store asks for it.
+/// Describes a restore's data, which the sidecar serves like a Redis primary as soon as the store
+/// connects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Provided {
     /// The replication id under which the data is served. No other copy has this id.
     pub history: String,
-    /// The data's length, bytes; 0 if it is not known in advance.
+    /// The size of the data in bytes; 0 if it is not known in advance.
     pub bytes: u64,
 }
 
@@ -379,7 +388,7 @@ pub struct NotRendered(pub String);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A desired document that passed [`accept`](crate::accept).
+    /// A new desired state from the operator, which has passed [`accept`](crate::accept).
     Desired(Box<NodeDesired>),
     Process(ProcessName, ProcessEvent),
     Store(StoreObservation),
@@ -395,7 +404,8 @@ pub enum Event {
     Donor(CommandId, DonorObservation),
     Cut(CommandId, CutObservation),
     Filling(CommandId, FillProgress),
-    /// The names of the nodes that do not know this node's address, or did not answer.
+    /// The answer to `Command::AskPeers`. It lists the nodes that do not know this node's address,
+    /// or did not answer.
     Introduced(CommandId, Vec<String>),
     Failed(CommandId, String),
     /// The volume has too little free space to keep the store's files as well as a donor's copy.
@@ -403,31 +413,33 @@ pub enum Event {
     SettingRefused(CommandId, SettingFault, String),
     /// The configuration files were written, or could not be written.
     Rendered(Result<(), NotRendered>),
-    /// The donor's sidecar refused the replication or was unreachable. A copy that already follows
-    /// the stream tolerates that for a few seconds.
+    /// The donor's sidecar refused the replication or was unreachable. After its full sync, a
+    /// warm-up tolerates that for a few seconds.
     DonorRefused {
         donor: String,
         why: String,
     },
     /// The data volume is too small for a copy of the donor.
     NoRoomForCopy(String),
-    /// An administrator stops or starts a process with one of the legacy REST calls.
+    /// An administrator stops or starts a process with one of the REST calls of Netflix's
+    /// Dynomite-manager, the original sidecar.
     ProcessCall {
         call: ProcessCall,
         /// The common name of the caller's certificate.
         by: String,
     },
-    /// The staged or saved data has changed. Also sent once after the sidecar starts.
+    /// The state of a downloaded backup, or of the data saved for a rollback, has changed. Also
+    /// sent once after the sidecar starts.
     Data(WhichData, DataObservation),
     /// The answer to `Command::Provide`: the data is ready for the store to load.
     Provided(CommandId, Provided),
     /// The store is about to start, and its files were last written to at this time.
     FilesFound(Timestamp),
-    /// The store's files were checked before its start. If they could not be repaired, this holds
-    /// the cause.
+    /// The sidecar has checked the store's files before the store's start. If it could not repair
+    /// them, this holds the cause.
     FilesChecked(Option<Unmended>),
-    /// Whether the store's files have a flaw. Sent before the store starts, and repeated every
-    /// second.
+    /// Whether the store's files may be incomplete or corrupt. Sent before the store starts, and
+    /// repeated every second.
     Flaw(Option<FileFlaw>),
     /// The sidecar has scanned all keys for the data types of the `sought` modules.
     ModulesSearched {

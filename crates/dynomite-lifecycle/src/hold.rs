@@ -1,4 +1,5 @@
-//! A hold is a maintenance mode: out of the endpoints, engine on standby, data kept.
+//! Implements a *hold*, which is a maintenance mode. A held node leaves the Service's endpoints,
+//! puts its engine on standby, and keeps its data.
 //!
 //! ```text
 //!            hold requested              clients drained          engine on standby
@@ -9,8 +10,8 @@
 //!   Unproven <----------- released, but writes were missed -----------------+
 //! ```
 //!
-//! The operator holds a node through the desired document. An administrator holds one pod through
-//! the legacy REST calls.
+//! The operator holds a node through the node's desired state. An administrator holds one pod
+//! through the legacy REST calls that stop its store or engine.
 //!
 //! When all nodes of the datacenter are held together, no node takes a write. The proof stays
 //! valid, and the node may be copied. A node that was held alone has missed writes and comes back
@@ -29,15 +30,15 @@ use crate::reason;
 use crate::record::{ProofRecord, Stopped};
 use crate::warm_up::give_up_proof;
 
-/// How long the store gets to save its data.
+/// How long the store gets to save its data when it is stopped.
 const STORE_GRACE_PERIOD: Duration = Duration::from_secs(20);
 
-/// The steps of a hold, in order.
+/// The steps by which a node goes out of service, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum HoldStep {
     /// Clients move to other nodes, and open requests finish.
     Quiet(ClientDrain),
-    /// The engine is ordered to standby.
+    /// The sidecar puts the engine on standby.
     Standby,
     Held,
 }
@@ -46,12 +47,14 @@ enum HoldStep {
 pub(crate) struct Hold {
     proof: ProofRecord,
     step: HoldStep,
-    /// Whether no other node can have taken writes since the engine went to standby.
+    /// Whether the node is still in sync, because no other node can have accepted writes since this
+    /// engine went to standby.
     in_sync: bool,
 }
 
 impl Hold {
-    /// Begins the hold of an open node, if a hold is requested.
+    /// Begins to take a serving node out of service, if the operator or an administrator has
+    /// requested that.
     pub(crate) fn begin(cx: &mut Context, proof: &ProofRecord) -> Option<Self> {
         let (reason, message) = cx.hold_why()?;
         cx.outbox.abandon();
@@ -88,13 +91,15 @@ impl Hold {
         self.is_at_rest() && cx.hold_request().is_some_and(|it| it.store_runs)
     }
 
-    /// Ends the hold if the proof is lost, or if the hold is no longer requested.
+    /// Ends the hold (the time out of service) if the node has lost its proof, or if nobody
+    /// requests the hold any more.
     pub(crate) fn try_end(&self, cx: &mut Context) -> Option<Next> {
         if let Some((reason, message)) = breach(cx, &self.proof) {
             return Some(Next::Unproven(reason, message));
         }
         if let Some(distrust) = cx.desired.distrust(&self.proof) {
-            // A held node serves no client, so it can give up the proof at once.
+            // Drop the proof at once, without waiting for a donor, because the node serves no
+            // client anyway.
             return Some(give_up_proof(cx, &distrust.why));
         }
         if cx.hold_request().is_some() {
@@ -128,8 +133,8 @@ impl Hold {
     }
 }
 
-/// Saves one of the legacy REST calls in the node record. The supervisor reads it there, and stops
-/// or starts the process.
+/// Saves a REST call that stops or starts a process in the node record (the sidecar's state file).
+/// `Lifecycle::supervise` reads it there, and stops or starts the process.
 pub(crate) fn handle_rest_call(cx: &mut Context, call: ProcessCall, by: String) {
     let caller = Stopped { by, at: cx.now };
     if cx.record.apply_call(cx.desired.pod_uid(), call, caller) {

@@ -1,4 +1,4 @@
-//! The lifecycle of one Dynomite node, as a state machine without IO.
+//! Implements the lifecycle of one Dynomite node, as a state machine without IO.
 //!
 //! [`Lifecycle::handle`] takes one [`Event`] and returns effects. The sidecar carries them out and
 //! reports the results as events. The machine is level-triggered: it compares the last observations
@@ -6,15 +6,16 @@
 //! has restarted.
 //!
 //! The *store* is Redis or a similar server, and the *engine* is the proxy in front of it. A
-//! *launcher* in each container starts its process on the sidecar's order. A *hold* is a request to
-//! stay out of service. A *grant* is the operator's permission to serve without copying a replica.
-//! The engine's own states, such as NORMAL, are listed in `proof/opening.rs`.
+//! *launcher* is the parent process of either, and starts it when the sidecar says so. A *hold* is
+//! a request to stay out of service. A *grant* is the operator's permission to serve without
+//! copying a replica. The *node record* is the sidecar's state file. The engine's own states, such
+//! as NORMAL, are listed in `proof/opening.rs`.
 //!
-//! A node serves only with a *proof*: a record on disk of why its data counts as complete. The data
-//! was copied, resumed, restored from a backup or accepted by a grant, or the node kept it because
-//! no donor has all of its writes. A proof is valid for one pod, and one run (*incarnation*) of the
-//! store and of the engine. Unknown counts as unsafe, so a process without a recent observation is
-//! not healthy.
+//! A node serves only with a *proof*, an entry in the node record that says why its data counts as
+//! complete. The data was copied, resumed, restored from a backup or accepted by a grant, or the
+//! node kept it because no donor has all of its writes. A proof is valid for one pod, and one run
+//! (*incarnation*) of the store and of the engine. Anything unknown counts as unsafe, so a process
+//! without a recent health check is not healthy.
 //!
 //! # From start to serving
 //!
@@ -51,8 +52,9 @@
 //! Readiness::update                     Lifecycle::is_ready is true
 //! ```
 //!
-//! In block 2, only a remembered proof counts while the store reports an error. Grants and warm-ups also wait
-//! until the engine has reported on the home, if the ring has one.
+//! In block 2, a store that reports an error can only use a proof that is already on disk. If the
+//! ring has a home datacenter, grants and warm-ups also wait until the engine has reported which
+//! datacenter that is.
 //!
 //! Only an `Open` node can be ready. `health/readiness.rs` lists all conditions.
 //!

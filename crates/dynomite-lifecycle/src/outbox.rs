@@ -1,4 +1,5 @@
-//! The outbox: the effects of the current event, and the command that waits for its answer.
+//! Collects the actions (*effects*) that the current event asks of the sidecar, and tracks the
+//! command that waits for its answer.
 //!
 //! One command is in flight at a time, and it ends with an answer or a timeout. Another command
 //! that is issued meanwhile is dropped, and its sender issues it again on a later event.
@@ -12,7 +13,8 @@ use crate::effect::{Addressee, Command, NodeEffect, Note};
 use crate::event::CommandId;
 use crate::time::elapsed;
 
-/// A command without an answer after this time has failed. The sidecar's own timeouts are shorter.
+/// A command counts as failed if it has no answer after this time. The sidecar's own timeouts are
+/// shorter.
 pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
 const REMEDIES_REPORTED: usize = 4;
@@ -31,9 +33,9 @@ pub(crate) struct Outbox {
     last_id: u64,
     /// Whether the store's socket may be at the path that the engine connects to.
     is_exposed: bool,
-    /// Whether the store was emptied since the engine could last reach it.
+    /// Whether the store has been emptied, and the engine has had no access to it since.
     is_emptied: bool,
-    /// Whether the tunnel may be holding back the donor's stream.
+    /// Whether the sidecar may have paused the donor's replication stream to the store.
     is_stream_paused: bool,
     /// The latest automatic fixes, the newest last.
     remedies: Vec<Remedy>,
@@ -65,8 +67,8 @@ impl Outbox {
             return;
         }
         if command == Command::Expose {
-            // Count the socket as exposed before the command is answered, so that any failure
-            // fences the store again.
+            // Assume that the engine can reach the store's socket even before the command is
+            // answered. Then any failure moves the socket away again.
             self.is_exposed = true;
             self.is_emptied = false;
         }
@@ -103,7 +105,7 @@ impl Outbox {
             .is_some_and(|it| it.command == *command)
     }
 
-    /// Whether no command to this addressee is in flight.
+    /// Whether no command to this component is waiting for its answer.
     pub(crate) fn is_settled(&self, addressee: Addressee) -> bool {
         let in_flight = self.in_flight.as_ref();
         in_flight.is_none_or(|it| it.command.addressee() != addressee)
@@ -118,7 +120,7 @@ impl Outbox {
         self.is_exposed
     }
 
-    /// Fences the store: the engine can no longer connect to it.
+    /// Fences the store, by moving its socket away from the path that the engine connects to.
     pub(crate) fn withdraw(&mut self) {
         if std::mem::take(&mut self.is_exposed) {
             self.push(NodeEffect::Withdraw);

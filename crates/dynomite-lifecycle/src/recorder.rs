@@ -1,10 +1,11 @@
-//! The owner of the node record. Every component may read the record, and only this file changes
-//! it.
+//! Makes all changes to the node record, the sidecar's state file. Every component may read the
+//! record, but only this file changes it.
 //!
 //! A method that takes the outbox also saves the record, without waiting for the disk. Other
 //! changes are written with the next save. A component that relies on a change waits for
-//! [`Recorder::sync`]. Marking a bootstrap grant as used works the other way round: `proof` first
-//! syncs a changed copy of the record, and [`Recorder::handle_synced`] then adopts the change.
+//! [`Recorder::sync`]. One change goes to disk first, which is marking the permission to start
+//! empty (the bootstrap grant) as used. The module `proof` syncs a changed copy of the record, and
+//! [`Recorder::handle_synced`] then adopts the change.
 
 use dynomite_api::contract::{
     Account, EngineSettings, Grant, Persistence, RestoreGoal, StoreSettings,
@@ -24,10 +25,10 @@ use crate::record::{
 #[derive(Clone, Debug)]
 pub(crate) struct Recorder {
     record: Record,
-    /// Why the node must copy, once that is decided.
+    /// Why the next warm-up must be a full copy, once that is decided.
     why_copy: Option<String>,
-    /// The record from before a grant was used, kept for a rollback until that grant's proof is on
-    /// disk.
+    /// The node record from before the node used a grant (a permission to serve without a copy). It
+    /// is kept until the resulting proof is on disk, so that a failed write can be undone.
     before_grant: Option<Box<Record>>,
 }
 
@@ -52,12 +53,13 @@ impl Recorder {
         outbox.push(NodeEffect::Save(Box::new(self.record.clone())));
     }
 
-    /// The command that is answered once the record is on disk.
+    /// Returns the command that saves the node record, and is answered once the record is on disk.
     pub(crate) fn sync(&self) -> Command {
         Command::Record(Box::new(self.record.clone()))
     }
 
-    /// Adopts the changes that count only once they are on disk.
+    /// Called when `record` is on disk. Adopts the changes in it that count only once they are on
+    /// disk.
     pub(crate) fn handle_synced(&mut self, record: &Record) {
         self.record.set_aside = false;
         self.before_grant = None;
@@ -69,7 +71,8 @@ impl Recorder {
         }
     }
 
-    // The proof, and grants.
+    // Changes that concern the proof, and the operator's permissions to serve without a copy
+    // (grants).
 
     /// Records a new proof. `is_in_files` is true if the store's files already hold the proven
     /// data.
@@ -81,8 +84,8 @@ impl Recorder {
         self.record.before = is_in_files && !self.outlived;
     }
 
-    /// Records that the new proof is for the node's own data, so the existing account of its writes
-    /// continues.
+    /// Records that the node returns to service with its own data. The existing checkpoint of which
+    /// writes the files hold (the account) is continued.
     pub(crate) fn rejoin(&mut self, rejoined: Rejoined) {
         self.record.rejoined = Some(rejoined);
         if let Some(account) = &mut self.record.account {
@@ -101,7 +104,8 @@ impl Recorder {
         }
     }
 
-    /// Forgets a proof or a hold that does not describe the running processes.
+    /// Removes a saved proof, or a saved out-of-service state, that does not apply to the running
+    /// processes.
     pub(crate) fn forget_stale_proof(&mut self, outbox: &mut Outbox) {
         if self.record.proof.take().is_some() || self.record.held.take().is_some() {
             if let Some(account) = self.record.account.as_mut().filter(|it| !it.complete) {
@@ -111,8 +115,8 @@ impl Recorder {
         }
     }
 
-    /// Marks the grant as used at once, so that no saved record has the grant's proof without that
-    /// mark.
+    /// Marks a grant (a permission to serve without a copy) as used. This happens before the
+    /// resulting proof is saved, so that the disk never has the proof without the mark.
     pub(crate) fn spend_grant(&mut self, now: Timestamp, grant: Grant) {
         self.before_grant = Some(Box::new(self.record.clone()));
         self.record.used.push(grant);
@@ -125,8 +129,8 @@ impl Recorder {
         self.before_grant.is_none() && self.record.used.contains(grant)
     }
 
-    /// Makes a grant usable again after its proof could not be written. The node has not served, so
-    /// the earlier account of its files still holds.
+    /// Makes a grant usable again after the resulting proof could not be saved. The node has not
+    /// served, so everything that was known about its files is restored too.
     pub(crate) fn refund_grant(&mut self) {
         if let Some(earlier) = self.before_grant.take() {
             self.record.used.retain(|it| earlier.used.contains(it));
@@ -138,9 +142,9 @@ impl Recorder {
         }
     }
 
-    /// Forgets a used `AcceptLocal` grant once it is gone from the desired document, so that it can
-    /// be granted again. A bootstrap grant stays used, because a token that has served may hold
-    /// data.
+    /// Forgets a used `AcceptLocal` grant (the permission to serve the node's own data) once the
+    /// operator has withdrawn it, so that it can be granted again. A `Bootstrap` grant (the
+    /// permission to start empty) stays used, because a token that has served may hold data.
     pub(crate) fn forget_used_grant(&mut self, outbox: &mut Outbox, desired: &Desired) {
         let given = desired.get().and_then(|desired| desired.grant.clone());
         let before = self.record.used.len();
@@ -155,12 +159,13 @@ impl Recorder {
         }
     }
 
-    /// Copied data inherits from the donor the time at which it was last accepted without a proof.
+    /// Copies from the donor the time at which the operator last let its data serve without a
+    /// proof.
     pub(crate) fn inherit_acceptance(&mut self, donor: &DonorObservation) {
         self.record.accepted = donor.accepted;
     }
 
-    // The store's files.
+    // Changes that concern the store's files.
 
     pub(crate) fn persistence(&self) -> Persistence {
         let started = self.record.store.as_ref();
@@ -172,7 +177,8 @@ impl Recorder {
         self.persistence() == Persistence::None
     }
 
-    /// Whether the store has copied data, and has yet to write it to its append-only file.
+    /// Whether the store has copied data from a donor, and has yet to write that data to its
+    /// append-only file.
     pub(crate) fn awaits_rewrite(&self) -> bool {
         !self.record.before && self.persistence() == Persistence::Aof
     }
@@ -181,14 +187,14 @@ impl Recorder {
         self.record.account = account;
     }
 
-    /// Records the last account of a clean shutdown.
+    /// Records the final checkpoint of which writes the store's files hold, at a clean shutdown.
     pub(crate) fn close_account(&mut self, now: Timestamp, account: Account) {
         self.record.account = Some(account);
         self.record.served_until = Some(now);
     }
 
-    /// Records once a minute that the data is being served. If writes have no sequence numbers,
-    /// this time identifies the replica that served last.
+    /// Records once a minute that the data is being served. If writes have no sequence numbers, a
+    /// recovery uses this time to find the replica that served last.
     pub(crate) fn track_service(&mut self, outbox: &mut Outbox, now: Timestamp) {
         let second = now.as_second();
         let minute = Timestamp::from_second(second - second.rem_euclid(60)).ok();
@@ -198,12 +204,12 @@ impl Recorder {
         }
     }
 
-    /// The store has written its data to its files.
+    /// Records that the store has written its data to its files.
     pub(crate) fn files_written(&mut self) {
         self.record.before = true;
     }
 
-    /// The store's files no longer hold this node's data.
+    /// Records that the store's files no longer hold this node's data.
     pub(crate) fn files_gone(&mut self) {
         (self.record.before, self.record.account) = (false, None);
     }
@@ -214,8 +220,8 @@ impl Recorder {
         self.save(outbox);
     }
 
-    /// Records that unloadable files were set aside. A node without replicas must not then accept
-    /// the emptied volume as its own data.
+    /// Records that files which the store could not load were moved aside. A node without replicas
+    /// must then not serve the emptied volume as its own data.
     pub(crate) fn files_set_aside(&mut self, outbox: &mut Outbox) {
         self.files_gone();
         self.record.set_aside = true;
@@ -223,7 +229,7 @@ impl Recorder {
         self.save(outbox);
     }
 
-    // Whether the next warm-up may resume from the store's files.
+    // Changes that decide whether the next warm-up may resume from the store's files.
 
     pub(crate) fn allow_resumption(&mut self, outbox: &mut Outbox) {
         self.record.resumable = true;
@@ -239,7 +245,8 @@ impl Recorder {
         }
     }
 
-    /// Like [`Self::require_copy`], but the position in the files still counts when replicas are ranked.
+    /// Makes the next warm-up a full copy. Unlike with [`Self::require_copy`], the log position in
+    /// the files still counts when a recovery ranks the replicas.
     pub(crate) fn prefer_copy(&mut self, why: &str) {
         self.why_copy.get_or_insert_with(|| why.to_owned());
     }
@@ -248,7 +255,8 @@ impl Recorder {
         self.why_copy = None;
     }
 
-    /// Why the node must copy; `None` if it may try to resume.
+    /// Why the next warm-up must be a full copy; `None` if the node may try to resume from its own
+    /// files.
     pub(crate) fn why_copy(&self, desired: &Desired) -> Option<&str> {
         let desired = desired.get()?;
         Some(if let Some(why) = &self.why_copy {
@@ -266,7 +274,7 @@ impl Recorder {
         })
     }
 
-    // The settings of the running processes.
+    // Changes that concern the settings of the running processes.
 
     pub(crate) fn store_started(
         &mut self,
@@ -294,7 +302,7 @@ impl Recorder {
         }
     }
 
-    // Holds.
+    // Changes that concern a hold, during which the node is kept out of service.
 
     pub(crate) fn hold(&mut self, outbox: &mut Outbox, proof_since: Timestamp, whole: bool) {
         self.record.held = Some(HeldRecord { proof_since, whole });
@@ -307,7 +315,8 @@ impl Recorder {
         }
     }
 
-    /// Records one of the legacy REST calls. Returns whether the call changes anything.
+    /// Records a REST call that stops or starts the store or the engine. Returns whether the call
+    /// changes anything.
     pub(crate) fn apply_call(&mut self, pod_uid: &str, call: ProcessCall, caller: Stopped) -> bool {
         if self.record.halted.pod_uid != pod_uid {
             self.record.halted = HaltedProcesses {
@@ -329,19 +338,19 @@ impl Recorder {
         true
     }
 
-    // Restores.
+    // Changes that concern restores.
 
     pub(crate) fn previous_saved(&mut self, previous: PreviousRecord) {
         self.record.previous = Some(previous);
     }
 
-    /// The node's own data that it saved before this restore.
+    /// Describes the copy of its own data that the node saved before this restore, if it saved one.
     pub(crate) fn saved_before(&self, restore: &str) -> Option<&PreviousRecord> {
         let previous = self.record.previous.as_ref();
         previous.filter(|previous| previous.restore == restore)
     }
 
-    /// Whether a load reverts to data that had no proof.
+    /// Whether this is the rollback of a restore, to data that had no proof.
     pub(crate) fn reverts_unproven(&self, restore: &str, goal: RestoreGoal) -> bool {
         goal == RestoreGoal::Revert && self.saved_before(restore).is_some_and(|it| it.unproven)
     }
@@ -349,7 +358,8 @@ impl Recorder {
     /// Records that loading a backup has begun, and that nothing is proven.
     pub(crate) fn begin_load(&mut self, load: LoadRecord) {
         self.record.proof = None;
-        // Until the next proof, the files hold neither the old data nor the new.
+        // Mark the files as unproven, because they hold neither the old data nor the backup until
+        // the load is complete.
         self.record.before = false;
         self.record.held = None;
         self.record.load = Some(load);
@@ -368,7 +378,8 @@ impl Recorder {
         }
     }
 
-    /// Adopts the desired ring map and its task, unless they are older than the recorded ones.
+    /// Adopts the operator's ring map (the assignment of keys to tokens) and its rescale task,
+    /// unless they are older than the recorded ones.
     pub(crate) fn adopt_ring_map(&mut self, given: &DesiredRescale) {
         let held = self.rescale.as_ref();
         if held.is_none_or(|held| held != given && may_follow(held, given)) {
@@ -377,7 +388,8 @@ impl Recorder {
     }
 }
 
-/// Whether `given` may replace `held`. Only a newer ring map can end a move of keys.
+/// Whether the rescale state `given` may replace the current state `held`. Only a newer ring map
+/// can end a key migration.
 fn may_follow(held: &DesiredRescale, given: &DesiredRescale) -> bool {
     if given.map != held.map {
         return given.map.rank() > held.map.rank();

@@ -1,7 +1,9 @@
-//! Write-ahead rules for a rescale: the ring map and the moved keys go to disk first.
+//! Saves a rescale's ring map (the assignment of keys to tokens) and its migrated keys to disk
+//! before anything relies on them.
 //!
-//! The engine gets the desired ring map and its task only once they are on disk. So a node that has
-//! taken part in a handover still knows that after a crash, and does not route by the old map.
+//! The engine gets a new ring map and its rescale task only once they are on disk. So a node that
+//! has handed over or taken over keys still knows that after a crash, and does not route by the old
+//! map.
 
 use std::time::Duration;
 
@@ -20,13 +22,13 @@ use crate::time::{after, elapsed};
 
 /// The backoff before a failed write of the ring map is retried.
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
-/// How long until moved keys are in the append-only file. A replica that keeps up lags by a second
-/// at most, and syncs that file every second.
+/// How long it takes until migrated keys are safely in the append-only file. A replica that keeps
+/// up lags by a second at most, and syncs that file every second.
 const SYNC_DELAY: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rescale {
-    /// The ring map on disk. The record in memory may have a later ring map.
+    /// The ring map that is on disk. The node record in memory may already have a later one.
     saved: Option<DesiredRescale>,
     writing: Option<(CommandId, DesiredRescale)>,
     /// The earliest time for the next write of the ring map.
@@ -38,7 +40,8 @@ pub(crate) struct Rescale {
 #[derive(Clone, Copy, Debug)]
 struct MovedKeys {
     epoch: u64,
-    /// Identifies the proof. A new proof means that the data was replaced, and must be saved again.
+    /// Identifies the proof that the node had when the save began. A new proof means that the data
+    /// was replaced, and must be saved again.
     proof_since: Timestamp,
     step: SaveStep,
 }
@@ -48,7 +51,7 @@ enum SaveStep {
     Syncing {
         since: Timestamp,
     },
-    /// The store saves a snapshot. `previous` is the time of the snapshot before.
+    /// The store is saving a snapshot. `previous` is the time of the previous snapshot.
     Snapshot {
         previous: Option<u64>,
     },
@@ -74,14 +77,14 @@ impl Rescale {
         }
     }
 
-    /// Starts the save again after the store refused a snapshot. A snapshot that was already
-    /// running may be missing moved keys.
+    /// Starts saving the migrated keys again, after the store has refused to begin a snapshot. A
+    /// snapshot that was already running may be missing some of those keys.
     pub(crate) fn snapshot_refused(&mut self) {
         self.copy = None;
     }
 
-    /// An engine without support for ring maps would look for keys on the wrong nodes. It counts as
-    /// unreachable, so the node does not serve.
+    /// Treats an engine that does not support rescaling as unreachable in a rescaled ring, so that
+    /// the node does not serve. Such an engine would look for keys on the wrong nodes.
     pub(crate) fn refuse_earlier_engine(
         &self,
         observation: EngineObservation,
@@ -97,19 +100,20 @@ impl Rescale {
         observation
     }
 
-    /// The ring map that is on disk, for the engine and the report.
+    /// The ring map (the assignment of keys to tokens) that is saved on disk. The engine and the
+    /// status report get only this version.
     pub(crate) fn saved(&self) -> Option<&DesiredRescale> {
         self.saved.as_ref()
     }
 
-    /// Saves the ring map of the desired document, in any state of the node.
+    /// Saves the ring map that the operator has sent, in any state of the node.
     pub(crate) fn save_map(&mut self, cx: &mut Context) {
         if let Some(given) = cx.desired.get().and_then(|it| it.rescale.as_ref()) {
             cx.record.adopt_ring_map(given);
         }
         let held = &cx.record.rescale;
-        // Wait for any record write in flight. It may contain changes that the record in memory
-        // does not have yet.
+        // Wait while another write of the node record (the sidecar's state file) is in flight. That
+        // write may contain changes that the record in memory does not have yet.
         let is_due = *held != self.saved
             && cx.now >= self.write_at
             && cx.outbox.is_settled(Addressee::Files);
@@ -133,13 +137,15 @@ impl Rescale {
         self.copy.filter(|it| it.proof_since == proof.since)
     }
 
-    /// The epoch of the last move whose keys are on this node's disk.
+    /// The ring map's epoch (its version number) for the last key migration whose keys are on this
+    /// node's disk.
     pub(crate) fn saved_copy(&self, proof: &ProofRecord) -> Option<u64> {
         let keys = self.moved_keys(proof)?;
         (keys.step == SaveStep::Saved).then_some(keys.epoch)
     }
 
-    /// Saves the moved keys to disk, because their previous owner deletes them after the handover.
+    /// Saves the keys that a rescale has copied to this node to disk, because their previous owner
+    /// deletes them after the handover.
     pub(crate) fn save_copy(&mut self, cx: &mut Context, proof: &ProofRecord) {
         let Some(epoch) = cx.desired.get().and_then(|it| it.save_copy) else {
             return;
@@ -164,7 +170,8 @@ fn next_save_step(cx: &mut Context, step: Option<SaveStep>) -> Option<SaveStep> 
     match (step, cx.record.persistence()) {
         (Some(SaveStep::Saved), _) | (_, Persistence::None) => Some(SaveStep::Saved),
         (Some(SaveStep::Syncing { since }), _) if elapsed(cx.now, since) < SYNC_DELAY => None,
-        // After a warm-up, the file has the data only once it is rewritten.
+        // After a warm-up, also wait until the append-only file is rewritten, because only then
+        // does it have the data.
         (Some(SaveStep::Syncing { .. }), Persistence::Aof) => {
             cx.record.before.then_some(SaveStep::Saved)
         }

@@ -1,4 +1,5 @@
-//! Settings: which change at run time, which wait for a restart, and which the store rejects.
+//! Applies the settings of the store and the engine. Tracks which settings change at run time,
+//! which wait for a restart, and which the store rejects.
 //!
 //! A rejected line in its configuration file would keep the store from starting again. So the file
 //! keeps the earlier value, or omits the line, until the `DynomiteCluster` changes.
@@ -36,18 +37,20 @@ struct RejectedSetting {
 pub(crate) struct Settings {
     /// The settings in the configuration files, once the files exist.
     rendered: Option<(StoreSettings, EngineSettings)>,
-    /// The settings that a starting engine may have read before the files were written again.
+    /// The previous engine settings, if the configuration files changed while the engine was
+    /// starting. The engine may have read the old files.
     superseded: Option<EngineSettings>,
-    /// Whether rendering was requested for the current desired document.
+    /// Whether the sidecar has been asked to write the configuration files for the current desired
+    /// state.
     render_asked: bool,
-    /// Why rendering failed. The earlier files stay.
+    /// Why the configuration files could not be written. The earlier files stay.
     invalid: Option<String>,
     /// The store settings that the running store rejected, by name.
     refused: BTreeMap<String, RejectedSetting>,
     /// The settings whose change the store has not confirmed, each with the time of the last
     /// attempt. The store may have the old or the new value.
     unanswered: BTreeMap<String, Timestamp>,
-    /// The consistency that was set in the running engine.
+    /// The consistency levels that the sidecar has set in the running engine.
     consistency: Option<ReadWriteConsistency>,
 }
 
@@ -57,8 +60,9 @@ const SETTING_RETRY_BACKOFF: Duration = Duration::from_secs(2);
 /// The store's name for its memory limit.
 const MAX_MEMORY: &str = "maxmemory";
 
-/// The replication backlog counts against `maxmemory`. So when both shrink, the backlog shrinks
-/// first. Otherwise the store would evict keys to keep it.
+/// The store's setting for the size of its replication backlog, which counts against `maxmemory`.
+/// When both shrink, the sidecar shrinks the backlog first. Otherwise the store would evict keys to
+/// make space for it.
 const BACKLOG: &str = "repl-backlog-size";
 
 /// The store's setting for when it writes snapshots. It applies only to RDB persistence.
@@ -79,13 +83,14 @@ fn settable(settings: &StoreSettings) -> BTreeMap<&str, String> {
         .map(|(name, value)| (name.as_str(), value.clone()))
         .collect();
     if settings.kind.has(Ability::Databases) {
-        // The store always has at least `Database::COUNT` databases, so a lower number is not worth
-        // a restart.
+        // Ignore a setting of `databases` up to `Database::COUNT`. The store always has at least
+        // that many, so the setting is not worth a restart.
         let is_covered = |count: &str| count.parse().is_ok_and(|it: u8| it <= Database::COUNT);
         all.retain(|name, value| !(name.eq_ignore_ascii_case("databases") && is_covered(value)));
     }
     all.insert(MAX_MEMORY, settings.max_memory_bytes.to_string());
-    // These depend on the memory, so they change together with `maxmemory`.
+    // Derive these two settings from the memory limit, so that they change together with
+    // `maxmemory`.
     for (name, value) in [
         (BUFFER_LIMIT, buffer_limit(settings.max_memory_bytes)),
         (
@@ -104,7 +109,8 @@ fn settable(settings: &StoreSettings) -> BTreeMap<&str, String> {
 }
 
 impl Settings {
-    /// Changed settings may fix a rejection or a crash loop, so they are tried at once.
+    /// Handles a new desired state. Changed settings are tried at once, without any backoff,
+    /// because they may fix a rejected setting or a crash loop.
     pub(crate) fn handle_desired(&mut self, cx: &mut Context, before: &NodeDesired) {
         self.render_asked = false;
         let differs = |it: &NodeDesired| before.store != it.store || before.engine != it.engine;
@@ -115,7 +121,7 @@ impl Settings {
         }
     }
 
-    /// Has the configuration files written, once for each desired document.
+    /// Has the configuration files written, once for each new desired state.
     pub(crate) fn render(&mut self, cx: &mut Context) {
         if cx.desired.get().is_some() && !self.render_asked {
             self.render_asked = true;
@@ -149,7 +155,8 @@ impl Settings {
             incarnation,
             settings,
         });
-        // The new store has read the settings that need a restart.
+        // Forget the settings that were refused only because they need a restart. The new store has
+        // read them.
         self.refused.retain(|_, refused| refused.fault.is_bad());
         cx.record.store_started(&mut cx.outbox, started);
     }
@@ -228,8 +235,8 @@ impl Settings {
                     Some(since) => elapsed(cx.now, *since) >= SETTING_RETRY_BACKOFF,
                     None => in_force(cx, name).as_ref() != Some(value),
                 };
-                // The engine assumes that a store which syncs every write has intact files. So
-                // `appendfsync` is not changed while the files have a flaw.
+                // Do not change `appendfsync` while the store's files may be damaged. The engine
+                // assumes that a store which syncs every write has intact files.
                 let awaits_files = name.eq_ignore_ascii_case(SYNC) && cx.volume.has_flaw();
                 is_due && !awaits_files && self.refused.get(*name).map(|r| &r.value) != Some(value)
             })
@@ -240,8 +247,8 @@ impl Settings {
             .map(|(name, value)| (name.to_owned(), value))
     }
 
-    /// The desired settings, once they are known to be valid. Invalid settings need neither a
-    /// change nor a restart.
+    /// The desired settings, once they are known to be valid. `None` for invalid settings, so that
+    /// they cause neither a change nor a restart.
     fn wanted(&self) -> Option<(&StoreSettings, &EngineSettings)> {
         let (store, engine) = self.rendered.as_ref()?;
         self.invalid.is_none().then_some((store, engine))
@@ -293,7 +300,8 @@ impl Settings {
         };
         self.refused.insert(name.to_owned(), refused);
         if fault.is_bad() {
-            // Render the file without the setting before the store reads it again.
+            // Have the configuration file written again without the setting, before the store next
+            // reads it.
             self.render_asked = false;
         }
     }
@@ -324,8 +332,8 @@ impl Settings {
         })
     }
 
-    /// The settings for the store's configuration file. A rejected setting keeps its earlier value,
-    /// or is left out.
+    /// The settings to write to the store's configuration file. A setting that the store has
+    /// rejected keeps its earlier value, or is left out.
     pub(crate) fn startable(&self, cx: &Context, settings: &StoreSettings) -> StoreSettings {
         let mut startable = settings.clone();
         for (name, refused) in self.bad_settings(cx) {
@@ -337,7 +345,8 @@ impl Settings {
         startable
     }
 
-    /// Which settings are left out and why, with advice for an administrator.
+    /// The problem to report if settings are invalid or the store has rejected them, with advice
+    /// for an administrator.
     pub(crate) fn refused_why(&self, cx: &Context) -> Option<Why> {
         if let Some(why) = &self.invalid {
             let outcome = if self.is_rendered() {
@@ -354,7 +363,7 @@ impl Settings {
                 SettingFault::Unknown => "the store does not know it",
                 SettingFault::Value | SettingFault::AtStart => "the store rejects its value",
             };
-            // Writing to a string cannot fail.
+            // Ignore the result, because writing to a string cannot fail.
             let _ = write!(
                 message,
                 "store.settings {name} is left out, because {fault} ({}); ",
@@ -376,7 +385,8 @@ impl Settings {
         })
     }
 
-    /// The settings that take effect only when a process starts again.
+    /// The names of the changed settings that take effect only when the store or the engine
+    /// restarts.
     pub(crate) fn restart_required(&self, cx: &Context) -> Vec<String> {
         let Some((store, engine)) = self.wanted() else {
             return Vec::new();
@@ -405,7 +415,8 @@ impl Settings {
                     names.push(format!("store.{name}"));
                 }
             }
-            // A removed setting needs a restart, because the store cannot be asked for its default.
+            // A removed setting needs a restart, because the store cannot be asked for its default
+            // value.
             for name in settable(&started.settings)
                 .into_keys()
                 .chain(cx.record.live.keys().map(String::as_str))
@@ -421,17 +432,17 @@ impl Settings {
     }
 }
 
-/// Whether the engine is ours, which can change its timeout at run time. Netflix's engine
-/// reports no incarnation and reads the timeout only at its start. `None` before the first
-/// observation.
+/// Whether the engine is this project's own, which can change its timeout at run time. Netflix's
+/// engine reads the timeout only at its start, and is recognised because it reports no run ID
+/// (incarnation). `None` before the first health check.
 fn is_own_engine(cx: &Context) -> Option<bool> {
     let info = cx.engine.last()?;
     Some(!info.facts.incarnation.is_empty())
 }
 
-/// The settings that the running store should have. These are the desired settings, with automatic
-/// rewrites off while the volume is too full for a rewrite. Settings that the node has overridden
-/// earlier, as it does for a durable ring, return to their defaults.
+/// The settings that the running store should have. These are the desired settings, except that
+/// automatic AOF rewrites are off while the volume is too full for one. Settings that were
+/// overridden earlier, for example for `durability: Disk`, return to their defaults.
 fn running_settings<'a>(cx: &Context, wanted: &'a StoreSettings) -> BTreeMap<&'a str, String> {
     let mut all = settable(wanted);
     for (name, usual) in [
@@ -443,7 +454,8 @@ fn running_settings<'a>(cx: &Context, wanted: &'a StoreSettings) -> BTreeMap<&'a
             all.insert(name, usual.to_owned());
         }
     }
-    // An automatic rewrite would fill the volume, and on all replicas at once.
+    // Turn off automatic rewrites while the volume is too full for one. A rewrite would fill the
+    // volume, and would do so on all replicas at once.
     if cx.lack_for_rewrite().is_some() {
         all.insert(AUTO_REWRITE, "0".to_owned());
     }

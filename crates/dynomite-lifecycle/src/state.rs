@@ -1,4 +1,4 @@
-//! The states of a node. Each state holds the component that is active in it.
+//! Defines the states of a node. Each state holds the component that is active in it.
 
 use jiff::Timestamp;
 
@@ -19,7 +19,7 @@ pub(crate) enum State {
     WarmUp(Box<WarmUp>),
     /// The proof is being written to disk.
     Recording(Opening),
-    /// The data is proven, the engine is on its way to NORMAL.
+    /// The data is proven, and the sidecar is bringing the engine to its serving state, NORMAL.
     Opening(Opening),
     /// The data is proven and the engine has reached NORMAL. A renewal (a resync after missed
     /// writes) may take the engine out of NORMAL again.
@@ -45,8 +45,8 @@ impl State {
         }
     }
 
-    /// The proof, in the states in which the node keeps an account of its store's writes: while it
-    /// serves, is held, or drains its clients.
+    /// The proof, but only in the states in which the node keeps a checkpoint of its store's writes
+    /// (the *account*). It does so while it serves, is kept out of service, or drains its clients.
     pub(crate) fn accounted_proof(&self) -> Option<&ProofRecord> {
         match self {
             Self::Open(_) | Self::Held(_) => self.proof(),
@@ -55,14 +55,15 @@ impl State {
         }
     }
 
-    /// The proof, except during a rejoin. Then the engine's sequence numbers may not describe the
-    /// store's data yet.
+    /// The proof, but only if the engine's sequence numbers describe the store's data. They may not
+    /// yet do so while a node of a leaderless ring returns to service with its own data.
     pub(crate) fn numbered_proof(&self) -> Option<&ProofRecord> {
         let is_rejoining = matches!(self, Self::Opening(it) if it.is_rejoin());
         self.proof().filter(|_| !is_rejoining)
     }
 
-    /// The time of this pod's proof on disk, while it is unknown whether that proof is still valid.
+    /// When the proof on disk was created, if it is for this pod and the sidecar does not know yet
+    /// whether it is still valid.
     pub(crate) fn remembered_since(&self, cx: &Context) -> Option<Timestamp> {
         let proof = cx.record.proof.as_ref();
         let proof = proof.filter(|proof| proof.pod_uid == cx.desired.pod_uid())?;
@@ -97,7 +98,8 @@ impl State {
         matches!(self, Self::WarmUp(_) | Self::Loading(_))
     }
 
-    /// Whether the hold stops the store, and whether it stops the engine.
+    /// Whether the store, and whether the engine, must stay stopped because the node was asked to
+    /// stay out of service.
     pub(crate) fn halted(&self, cx: &Context) -> (bool, bool) {
         let out = match self {
             Self::Unproven => true,
@@ -110,15 +112,16 @@ impl State {
         (!request.store_runs, !request.engine_runs)
     }
 
-    /// Whether no proof can be lost, including a proof on disk that a new sidecar has not checked
-    /// yet.
+    /// Whether the node has no proof at all, not even one on disk that a restarted sidecar has yet
+    /// to check.
     pub(crate) fn has_no_proof_to_lose(&self, cx: &Context) -> bool {
         self.proof().is_none() && self.remembered_since(cx).is_none()
     }
 
-    /// Whether the store's memory holds nothing of value beyond its files, so that a restart loses
-    /// nothing. That is so if it has never served, or holds half of a restore. It is also so for an
-    /// unproven store without replicas, which has accepted no write since its start.
+    /// Whether a restart of the store would lose nothing, because its memory holds nothing of value
+    /// beyond its files. The data must have no proof. In addition, the store must never have
+    /// served, or hold only part of a backup, or have no replicas. An unproven store without
+    /// replicas has accepted no write since its start.
     pub(crate) fn store_has_nothing(&self, cx: &Context) -> bool {
         let load = cx.record.load.as_ref();
         let half = load.is_some_and(|load| !matches!(load.stage, LoadStage::Done { .. }));

@@ -1,4 +1,5 @@
-//! Arithmetic on the caller's timestamps. Differences never go below zero.
+//! Does arithmetic on timestamps, which the caller passes in because this crate reads no clock.
+//! Differences never go below zero.
 
 use std::time::Duration;
 

@@ -1,12 +1,13 @@
-//! What the node knows of its data volume, and of the store's files on it.
+//! Tracks the free space and the errors of the data volume, and whether the store's files on it may
+//! be damaged.
 
 use dynomite_protocol::store::volume::reserve;
 
 use crate::event::{AppendFile, FileFlaw, VolumeUse};
 
 const WARN_PERCENT: u64 = 80;
-/// The warning clears at a lower level than it is raised, so that a volume near the limit does not
-/// cause a stream of Events.
+/// The used percentage below which the warning about a nearly full volume clears. It is lower than
+/// `WARN_PERCENT`, so that a volume near the limit does not cause a stream of Kubernetes Events.
 const CLEAR_PERCENT: u64 = 75;
 
 #[derive(Clone, Debug, Default)]
@@ -24,8 +25,9 @@ impl DataVolume {
         self.used = Some(used);
     }
 
-    /// Only a proven node clears a flaw. For an unproven node, an observation without the flaw may
-    /// be from before the store's start.
+    /// Records whether the store's files may be damaged (have a *flaw*). Only a proven node clears
+    /// a flaw. On an unproven node, a report without the flaw may date from before the store's
+    /// start.
     pub(crate) fn handle_flaw(&mut self, flaw: Option<FileFlaw>, is_proven: bool) {
         self.flaw = if is_proven { flaw } else { flaw.max(self.flaw) };
     }
@@ -43,8 +45,9 @@ impl DataVolume {
         Some(self.used?.percent)
     }
 
-    /// The advice on how to get more free space. Some provisioners just provide a directory on the
-    /// machine's disk, whatever size is requested, and growing the volume does not help there.
+    /// Advice for an administrator on how to get more free space. Some provisioners just provide a
+    /// directory on the machine's disk, whatever size is requested. Growing the volume does not
+    /// help there.
     pub(crate) fn remedy(&self) -> String {
         let shared = self.used.and_then(|used| {
             let taken = used.capacity_bytes.saturating_sub(used.free_bytes);
@@ -64,18 +67,19 @@ impl DataVolume {
         self.flaw.is_some()
     }
 
-    /// Whether the store has started from flawed files, so that its data may be missing writes.
+    /// Whether the store has started from damaged or repaired files, so that its data may be
+    /// missing writes.
     pub(crate) fn has_loaded_flaw(&self) -> bool {
         self.flaw == Some(FileFlaw::Loaded)
     }
 
-    /// Why the sidecar's last write has failed.
+    /// Why the sidecar's last write to the volume has failed, if it has.
     pub(crate) fn failure(&self) -> Option<&str> {
         self.failure.as_deref()
     }
 
-    /// The volume as it will be after clients have written `bytes` more bytes. The engine refuses
-    /// further writes when only the reserve is free.
+    /// Predicts the volume's state after clients have written `bytes` more bytes. The free space
+    /// does not drop below the reserve, because the engine refuses writes from there on.
     pub(crate) fn after_writes(&self, bytes: u64) -> Self {
         let mut later = self.clone();
         if let Some(used) = &mut later.used {
@@ -85,21 +89,22 @@ impl DataVolume {
         later
     }
 
-    /// The free bytes that a rewrite needs, if the volume has fewer. The number includes half of
-    /// the reserve for the store's own writes, because a store may exit on a full volume.
+    /// How many free bytes a rewrite of the append-only file needs; `None` unless the volume has
+    /// fewer. The number includes half of the volume's reserve of free space for the store's other
+    /// writes, because a store may exit on a full volume.
     pub(crate) fn lack_for_rewrite(&self, file: &AppendFile) -> Option<u64> {
         let used = self.used?;
         let needed = rewritten_bytes(file).saturating_add(reserve(used.capacity_bytes) / 2);
         (used.free_bytes < needed).then_some(needed)
     }
 
-    /// Whether the rewritten file would fit, without any safety margin.
+    /// Whether the rewritten append-only file would fit on the volume, without any safety margin.
     pub(crate) fn holds_rewritten(&self, file: &AppendFile) -> bool {
         self.used
             .is_none_or(|it| it.free_bytes >= rewritten_bytes(file))
     }
 
-    /// Whether a rewrite will soon no longer fit.
+    /// Whether the volume will soon be too full for a rewrite of the append-only file.
     pub(crate) fn is_tight_for(&self, file: &AppendFile) -> bool {
         self.used.is_some_and(|used| {
             let spare = used.free_bytes.saturating_sub(rewritten_bytes(file));

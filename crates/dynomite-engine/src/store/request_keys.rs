@@ -1,5 +1,5 @@
-//! Finds the keys in a request that goes through the leader. The request may be wrapped, and may be
-//! a whole transaction.
+//! Finds the keys in a request that goes through the leader. The request may be wrapped in one of
+//! the engine's internal commands, and may be a whole transaction.
 
 use bytes::Bytes;
 use dynomite_protocol::database::QualifiedKey;
@@ -10,8 +10,9 @@ use super::stamp::Stamp;
 use crate::command::{self, Class, Keys, first_words};
 use crate::store::commands;
 
-/// The request without the wrapper that adds a rescale's epoch and term, or the wrapper that asks
-/// for its effects.
+/// Returns the request without its internal wrapper. One kind of wrapper asks for the commands that
+/// the store replicates for the request. The other kind carries the fencing token of a rescale (a
+/// [`Stamp`]).
 pub(super) fn unwrapped(payload: &Bytes) -> Bytes {
     match write_in(payload) {
         Some(write) => payload.slice_ref(write),
@@ -19,8 +20,9 @@ pub(super) fn unwrapped(payload: &Bytes) -> Bytes {
     }
 }
 
-/// Fast path: the key of a common single-key request in database 0, if the key is the same in its
-/// encoded form.
+/// A fast path that returns the key of a common single-key request in database 0. Returns `None`
+/// for a key that begins with a NUL byte, because such a key changes when it is encoded with its
+/// database.
 pub(super) fn plain_key_in(payload: &[u8]) -> Option<&[u8]> {
     let mut words = first_words(payload);
     let class = command::lookup(words.next()?)?.class;
@@ -40,8 +42,8 @@ pub(super) fn keys_in(payload: &Bytes) -> Vec<QualifiedKey> {
     for request in commands(requests_in(payload).unwrap_or(payload)) {
         let places = match command::lookup(request.arg(0)) {
             Some(known) => command::all_keys_of(known.for_request(&request), &request),
-            // The engine knows this command only from the store's `COMMAND`. Most such commands
-            // have their key first.
+            // The engine's own table does not have this command. Assume that its key comes first,
+            // as in most such commands.
             None => command::keys_of(Keys::First, &request),
         };
         let places = places.into_iter().flatten();

@@ -1,4 +1,4 @@
-//! Tracks the selected database of a connection that many clients share.
+//! Tracks the selected database of a store connection that many clients share.
 //!
 //! A store that runs a long script may refuse a `SELECT`, and then execute the next request in the
 //! wrong database. So a write waits until its `SELECT` has succeeded. A read is sent at once, and
@@ -37,7 +37,7 @@ impl Selection {
         !self.selects.is_empty()
     }
 
-    /// The error that has left the connection in an unknown database.
+    /// The error of a failed `SELECT` that has left the connection in an unknown database.
     pub(super) fn failure(&self) -> Option<&Bytes> {
         self.refusal.as_ref().filter(|_| !self.is_pending())
     }

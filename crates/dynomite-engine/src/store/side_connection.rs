@@ -1,9 +1,9 @@
-//! Extra connections to the local store, each for one purpose. This module also parses RESP3, for
-//! the connections on which a store reports changed keys.
+//! Manages extra connections to the local store, each for one purpose. This module also parses
+//! RESP3, for the connections on which a store reports changed keys.
 //!
-//! Two `ECHO` markers (see [`pairing`](super::pairing)) end each batch of requests. If any one
-//! answer is missing, even that of the first `ECHO`, the second arrives too early. So these
-//! connections detect a lost answer without a timeout.
+//! Two `ECHO` commands (see [`pairing`](super::pairing)) end each batch of requests. If the store
+//! omits any one answer, even that of the first `ECHO`, the answer to the second `ECHO` arrives too
+//! early. So these connections detect a lost answer without a timeout.
 
 use std::collections::VecDeque;
 
@@ -17,7 +17,7 @@ use super::pairing::Pairing;
 use crate::buffer::{Outgoing, inbox};
 use crate::interface::{Attempt, Conn, LinkId, Output};
 
-/// As much of a RESP3 value as the engine needs.
+/// A parsed RESP3 value, with only the types that the engine needs.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum StoreValue {
     Text(Bytes),
@@ -51,7 +51,7 @@ fn value(rest: &mut &[u8]) -> Option<StoreValue> {
     })
 }
 
-/// The driver's report about a connection.
+/// An event that the IO loop reports for a connection to the store.
 #[derive(Debug)]
 pub(crate) enum SideEvent {
     Up,
@@ -59,7 +59,7 @@ pub(crate) enum SideEvent {
     Down,
 }
 
-/// A connection to the store's socket, beside the link that all clients share.
+/// An extra connection to the store's socket, in addition to the connection that all clients share.
 #[derive(Debug, Default)]
 pub(crate) struct SideLink {
     id: LinkId,
@@ -112,17 +112,18 @@ impl SideLink {
     }
 }
 
-/// A [`SideLink`] with a single user, together with its input buffer and its pending outputs.
+/// An extra connection to the store that serves one purpose. It adds an input buffer and pending
+/// outputs to a [`SideLink`].
 #[derive(Debug)]
 pub(crate) struct SideConnection {
     endpoint: Endpoint,
     link: SideLink,
     inbox: BytesMut,
     pairing: Pairing,
-    /// Replies that have not been taken yet. The newest of them may still wait for the `ECHO` that
-    /// confirms them.
+    /// Replies that the caller has not taken yet. The newest ones may still wait for the `ECHO`
+    /// which confirms that no reply before it is missing.
     held: VecDeque<Bytes>,
-    /// How many faults [`take_faults`](Self::take_faults) has already returned.
+    /// How many out-of-sync connections [`take_faults`](Self::take_faults) has already reported.
     reported: u64,
     messages: ReplyParser,
     outputs: Vec<Output>,
@@ -157,7 +158,8 @@ impl SideConnection {
         (self.inbox, self.held, self.messages) = Default::default();
     }
 
-    /// Closes the connection, because its user has found that the answers are out of sync.
+    /// Closes the connection, because the caller has found that the answers do not match the
+    /// requests.
     pub(crate) fn close_for(&mut self, fault: OutOfStep) {
         self.pairing.record(fault);
         self.close();
@@ -190,7 +192,8 @@ impl SideConnection {
         outputs.extend(self.outputs.drain(..));
     }
 
-    /// Handles an event. Returns false if it belongs to an earlier connection.
+    /// Handles an event from the IO loop. Returns false if the event belongs to an earlier
+    /// connection.
     pub(crate) fn handle(&mut self, attempt: Attempt, event: SideEvent) -> bool {
         if !self.link.is(self.link.id, attempt) {
             return false;
@@ -212,8 +215,8 @@ impl SideConnection {
         inbox::release_if_empty(&mut self.inbox);
     }
 
-    /// The next RESP2 reply, once an `ECHO` has confirmed its position. Closes the connection if it
-    /// is out of sync.
+    /// The next RESP2 reply, once a later `ECHO` has confirmed that no reply is missing. Closes the
+    /// connection if the replies do not match the requests.
     pub(crate) fn next_reply(&mut self) -> Option<Bytes> {
         while self.held.len() as u64 <= self.pairing.unconfirmed() {
             let read = self.pairing.read(&mut self.inbox);
@@ -226,7 +229,7 @@ impl SideConnection {
         self.held.pop_front()
     }
 
-    /// The next message to a subscriber. Invalid bytes close the connection.
+    /// The next pub/sub message on a subscribed connection. Invalid bytes close the connection.
     pub(crate) fn next_message(&mut self) -> Option<Bytes> {
         let parsed = self.messages.parse(&mut self.inbox, MAX_REPLY);
         parsed
@@ -234,8 +237,8 @@ impl SideConnection {
             .ok()?
     }
 
-    /// The next RESP3 reply or push message. This does not wait for an `ECHO`, because the value
-    /// goes to no client.
+    /// The next RESP3 reply or push message. This does not wait for an `ECHO` to confirm that no
+    /// reply is missing, because the value goes to no client.
     pub(crate) fn next_value(&mut self) -> Option<StoreValue> {
         loop {
             let mut rest = &self.inbox[..];

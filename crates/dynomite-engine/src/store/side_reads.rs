@@ -1,4 +1,5 @@
-//! *Side reads*: reads that the store runs in background threads, such as a vector search.
+//! Runs *side reads*, which are reads that the store executes in background threads, such as a
+//! vector search.
 //!
 //! A store executes nothing else for a connection until such a read has finished. So each read gets
 //! a connection of its own, and does not block the connection that all clients share.
@@ -27,8 +28,8 @@ struct Read<T> {
     asker: T,
     payload: Bytes,
     takes_resp3: bool,
-    /// Whether the query's index was incomplete at the last `FT.INFO`. The query itself is not
-    /// repeated meanwhile, because it could leave a cursor open each time.
+    /// Whether the query's search index was incomplete at the last `FT.INFO`. The engine does not
+    /// repeat the query meanwhile, because each attempt could leave a cursor open.
     awaits_index: bool,
     waited_ticks: u32,
 }
@@ -36,7 +37,8 @@ struct Read<T> {
 enum Outcome {
     Answer(Bytes),
     IndexBuilding,
-    /// The build of the index that the read was waiting for has ended.
+    /// The store has stopped building the search index that the read was waiting for, so the query
+    /// can be sent again.
     IndexSettled,
 }
 
@@ -47,7 +49,8 @@ struct Connection<T> {
     is_in_resp3: bool,
     /// How many answers to `SELECT` and `HELLO` come before the read's answer.
     preparations: u8,
-    /// The state of the read's index; `None` until the store has answered `FT.INFO`.
+    /// The state of the search index that the read queries; `None` until the store has answered
+    /// `FT.INFO`.
     index: Option<IndexState>,
     read: Option<Read<T>>,
 }
@@ -83,8 +86,8 @@ impl<T> Connection<T> {
         while let Some(answer) = self.store.next_reply() {
             if self.preparations > 0 {
                 if reply::is_error(&answer) {
-                    // `SELECT` or `HELLO` has failed, so the read would run in the wrong database
-                    // or protocol.
+                    // Close the connection and return the error. After a failed `SELECT` or
+                    // `HELLO`, the read runs in the wrong database or protocol.
                     self.store.close();
                     return Some(Outcome::Answer(answer));
                 }
@@ -107,8 +110,8 @@ impl<T> Connection<T> {
     fn outcome(&self, index: IndexState, answer: Bytes) -> Outcome {
         match index {
             _ if reply::is_error(&answer) => Outcome::Answer(answer),
-            // `Unknown` with a successful query means that the index was created between `FT.INFO`
-            // and the query.
+            // Retry for `Unknown` too. The query succeeded, so the index was created between
+            // `FT.INFO` and the query, and may be incomplete.
             IndexState::Building | IndexState::Unknown => Outcome::IndexBuilding,
             IndexState::Stopped => Outcome::Answer(error_text::reply(error_text::INDEX_INCOMPLETE)),
             IndexState::Complete if self.is_in_resp3 => {
@@ -119,7 +122,8 @@ impl<T> Connection<T> {
     }
 }
 
-/// The side reads of one store. `T` identifies the sender of a read.
+/// Runs slow reads, such as vector searches, on extra connections to one store. `T` identifies the
+/// sender of a read.
 #[derive(Debug)]
 pub(crate) struct SideReads<T> {
     endpoint: Endpoint,
@@ -134,7 +138,7 @@ pub(crate) struct SideReads<T> {
 }
 
 impl<T> SideReads<T> {
-    /// The connections get link ids from `first_link` on.
+    /// Creates an empty pool. Its connections get link ids from `first_link` on.
     pub(crate) fn new(endpoint: Endpoint, first_link: LinkId) -> Self {
         Self {
             endpoint,

@@ -1,5 +1,6 @@
-//! Wraps a write of a rescale with a *stamp*, a fencing token. A leader executes the write only in
-//! the epoch and the term of the stamp:
+//! Wraps a write that a rescale sends in a fencing token, called a *stamp*. The stamp has the ring
+//! map's epoch (its version number) and a leader's term. A leader executes the write only if both
+//! match its own:
 //!
 //! ```text
 //!   dyno_stamped <epoch and term> <the write>
@@ -9,10 +10,12 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use dynomite_protocol::order::Term;
 use dynomite_protocol::resp::write;
 
-/// No store knows this command, so an engine that does not unpack the request executes nothing.
+/// The beginning of a stamped request. No store knows this command, so the write is not executed if
+/// an engine passes the request on without unwrapping it.
 const HEAD: &[u8] = b"*3\r\n$12\r\ndyno_stamped\r\n$24\r\n";
 
-/// The epoch of a leader's ring map, and the term in which that leader was elected.
+/// A fencing token for a write of a rescale. It consists of the epoch (version number) of a
+/// leader's ring map, and the term in which that leader was elected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Stamp {
     pub epoch: u64,

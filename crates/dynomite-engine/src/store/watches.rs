@@ -40,7 +40,8 @@ struct Connection {
     protocol: Protocol,
     /// The name of the watch that uses this connection, and how many `WATCH` commands it has sent.
     watch: Option<(Bytes, u64)>,
-    /// The value of `WatchConnections::uses` when this connection was last used.
+    /// The value of the counter `WatchConnections::uses` when this connection was last used. It
+    /// identifies the least recently used connection.
     used: u64,
 }
 
@@ -50,7 +51,7 @@ struct Running {
     place: usize,
     verb: Verb,
     error: Option<Bytes>,
-    /// The block, while it waits for the answer to a `SELECT`.
+    /// The `WATCH` or transaction itself, while it waits for the store to answer a `SELECT`.
     unsent: Option<(Block, BlockContent)>,
 }
 
@@ -65,7 +66,7 @@ pub(super) struct WatchConnections {
     idle: Vec<usize>,
     uses: u64,
     running: Option<Running>,
-    /// The answer to the block of the last [`begin`](Self::begin).
+    /// The answer to the `WATCH` or transaction that the last [`begin`](Self::begin) started.
     pub(super) finished: Option<Bytes>,
     pub(super) outputs: Vec<Output>,
 }
@@ -127,8 +128,9 @@ impl WatchConnections {
         }
     }
 
-    /// Sends commands, followed by an `ECHO` that reveals a missing answer. That matters because
-    /// all requests on the shared connection wait for these answers.
+    /// Sends commands, followed by an `ECHO` that reveals whether the store has omitted an answer.
+    /// A missing answer would block every request on the connection that all clients share, because
+    /// those requests wait for these answers.
     fn send(&mut self, place: usize, pieces: &[&Bytes], answers: u64, is_fenced: bool) {
         self.uses += 1;
         let connection = &mut self.connections[place];
@@ -144,8 +146,8 @@ impl WatchConnections {
         connection.used = self.uses;
     }
 
-    /// Finds a connection for a new watch. At the limit, this ends the least recently used watch,
-    /// whose client may be gone.
+    /// Finds a connection for a new watch. If `MAX_WATCHES` connections are in use, this ends the
+    /// least recently used watch, whose client may be gone.
     fn take_connection(&mut self) -> usize {
         if let Some(place) = self.idle.pop() {
             return place;
@@ -170,8 +172,8 @@ impl WatchConnections {
         place
     }
 
-    /// The connection of a watch, if exactly `count` `WATCH` commands have reached it. Otherwise
-    /// some are missing, and the watch is ended.
+    /// Returns the connection of a watch, if exactly `count` `WATCH` commands have reached it.
+    /// Otherwise some of the client's keys are not watched, so this ends the watch.
     fn whole_watch(&mut self, name: &Bytes, count: u64) -> Option<usize> {
         let place = *self.by_name.get(name)?;
         let watch = self.connections[place].watch.as_ref();
@@ -201,8 +203,8 @@ impl WatchConnections {
             let place = match self.whole_watch(&block.watch, block.count.saturating_sub(1)) {
                 Some(place) => place,
                 None if block.count == 1 => self.take_connection(),
-                // The watch on the client's earlier keys was lost. Answer `OK`, because its `EXEC`
-                // will fail anyway.
+                // The watch on the client's earlier keys was lost. Answer `OK` without watching,
+                // because the client's `EXEC` will fail anyway.
                 None => return Some(write::OK),
             };
             self.connections[place].watch = Some((block.watch.clone(), block.count));
@@ -210,8 +212,8 @@ impl WatchConnections {
 
             place
         };
-        // The field can be set before `SELECT` is answered, because a failed `SELECT` closes the
-        // connection.
+        // Record the new database before `SELECT` is answered. That is safe, because a failed
+        // `SELECT` closes the connection.
         let unsent =
             if std::mem::replace(&mut self.connections[place].database, database) == database {
                 self.send_block(place, &block, content);

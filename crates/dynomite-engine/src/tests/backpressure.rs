@@ -1,4 +1,5 @@
-//! Clients that send faster than the stores can execute: they wait, and no write is lost.
+//! Tests that clients wait when they send faster than the stores can execute, and that no write is
+//! lost.
 
 use bytes::BytesMut;
 use dynomite_protocol::resp::Request;
@@ -67,7 +68,8 @@ fn large_requests_arrive_one_after_the_other_when_there_is_little_room() {
         paused(&mut world).is_empty(),
         "{half} bytes of each have room"
     );
-    // Three quarters of each request fill the buffer, so the later clients wait.
+    // Send each request up to three quarters. That fills the engine's input buffers, so the later
+    // clients must wait.
     for (client, request) in clients.iter().zip(&requests) {
         hand(&mut world, *client, &request.raw()[half..half * 3 / 2]);
     }

@@ -1,4 +1,4 @@
-//! Blocked clients, with a store that does not track keys, and a simulated clock.
+//! Tests blocking commands, with a simulated clock and a store that does not report changed keys.
 
 use std::time::Duration;
 

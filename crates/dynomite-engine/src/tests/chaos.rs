@@ -1,4 +1,5 @@
-//! Random faults in one rack at a time: no request hangs, and no acknowledged write is lost.
+//! Tests that no request hangs and no acknowledged write is lost, under random faults in one rack
+//! at a time.
 
 use std::time::Duration;
 

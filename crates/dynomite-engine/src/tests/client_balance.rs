@@ -1,4 +1,4 @@
-//! Clients spread over the nodes of a rack, and none of them sees an error.
+//! Tests that clients spread evenly over the nodes of a rack, and that no client sees an error.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `CLIENT KILL`.
+//! Tests which clients `CLIENT KILL` disconnects.
 
 use super::world::{TIMEOUT, World, ring};
 

@@ -1,4 +1,5 @@
-//! Mistakes in the seeds of another datacenter: each write is still executed once.
+//! Tests that each write is executed only once, even if the seeds (peer addresses) of another
+//! datacenter are wrong.
 
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ fn seed(datacenter: &str, host: &str) -> Seed {
     }
 }
 
-/// The nodes `one` of dc1 and `two` of dc2, each with these seeds.
+/// Creates node `one` in dc1 and node `two` in dc2, with the given lists of peer addresses.
 fn two(of_one: &[Seed], of_two: &[Seed]) -> World {
     World::with_seeds(&[seed("dc1", "one"), seed("dc2", "two")], |settings| {
         let seeds = if settings.datacenter == "dc1" {
@@ -73,7 +74,7 @@ fn a_peer_at_the_port_for_clients_is_no_client() {
 
 #[test]
 fn a_node_that_answers_for_another_datacenter_gets_nothing() {
-    // The seed for dc2 points to the node itself.
+    // The peer address for dc2 points to the node itself.
     let mut world = two(&[seed("dc2", "one")], &[]);
     assert_eq!(counted(&mut world), [Some("3".to_owned()), None]);
     let why = trouble(&world, 0);

@@ -1,5 +1,5 @@
-//! In a ring without leaders, the requests that a single store must execute for all replicas are
-//! refused, and reach no store.
+//! Tests that a ring without leaders refuses the requests that need a leader, and sends them to no
+//! store. For these requests, a single store must decide the result for all replicas.
 
 use dynomite_protocol::dnode::OrderState;
 use dynomite_protocol::resp::Request;

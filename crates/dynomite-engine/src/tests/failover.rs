@@ -1,4 +1,4 @@
-//! Nodes die, freeze or are partitioned: another node answers, and no request hangs.
+//! Tests that another node answers and no request hangs when nodes die, freeze or are partitioned.
 
 use std::time::Duration;
 
@@ -302,7 +302,8 @@ fn a_write_that_all_stores_lack_leaves_reads_in_their_rack() {
 
 #[test]
 fn another_replica_answers_info_while_the_own_store_is_away() {
-    // The simulated store has only `INFO server`, so its answer to `INFO` is an error too.
+    // The simulated store supports only `INFO server`. So this error shows that a plain `INFO` has
+    // reached a store.
     const OF_A_STORE: &str = "-ERR unknown command\r\n";
     let mut world = ring(2, 2);
     world.stop_store(0);

@@ -1,4 +1,4 @@
-//! Large answers, and clients that do not read them.
+//! Tests how the engine handles large answers, and clients that do not read them.
 
 use bytes::BytesMut;
 use dynomite_protocol::resp::write;
@@ -37,7 +37,8 @@ fn a_client_that_asks_for_more_than_it_takes_is_given_up() {
     const VALUE: usize = 1024 * 1024;
     let mut world = ring(1, 1);
     let client = world.connect(0);
-    // These small answers open the client's window to its maximum.
+    // Send many requests with small answers first, so that the engine raises the client's limit of
+    // requests in flight to its maximum.
     world.send(client, &b"PING\r\n".repeat(MAX_SESSION_IN_FLIGHT));
     world.run();
     assert_eq!(world.received(client).len(), 7 * MAX_SESSION_IN_FLIGHT);

@@ -1,4 +1,4 @@
-//! Rings of several engines in memory, with stores that know a few commands.
+//! Tests rings of several engines in memory, with simulated stores that know a few commands.
 
 mod backpressure;
 mod blocking;

@@ -1,4 +1,4 @@
-//! `MONITOR`. Its permissions are tested in `users.rs`.
+//! Tests the command `MONITOR`. Its permissions are tested in `users.rs`.
 
 use dynomite_protocol::resp::Request;
 

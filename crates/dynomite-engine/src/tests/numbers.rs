@@ -1,4 +1,5 @@
-//! Write numbers: which nodes get them, how a replica tracks them, and how a warm-up releases the
+//! Tests the sequence numbers that a node gives its clients' writes in a ring without leaders.
+//! Checks which nodes get the numbers, how a replica tracks them, and how a warm-up releases the
 //! writes that it has held back.
 
 use std::time::Duration;
@@ -20,7 +21,8 @@ fn received(world: &World, node: usize) -> Received {
     world.nodes[node].engine.received(world.now()).unwrap()
 }
 
-/// The writes of a coordinator that a node has received.
+/// Which numbered writes `node` has received from `coordinator`, the node to which the client sent
+/// them.
 fn of(world: &World, node: usize, coordinator: usize) -> Source {
     let name = world.nodes[coordinator].seed.host.clone();
     received(world, node).source_mut(&name).clone()
@@ -313,9 +315,9 @@ fn received_writes_are_unknown_while_a_peer_without_numbers_is_connected() {
     assert!(engine.received(now).is_ok());
 }
 
-/// A client's first write is acknowledged by two of three nodes. It reaches the third node only
-/// after the client has sent a second write through another node. Returns the third node's value,
-/// and how many writes that node has missed.
+/// Simulates a write that is overtaken. Two of three nodes acknowledge a client's first write. That
+/// write reaches the third node only after the client has sent a second write through another node.
+/// Returns the third node's value, and how many writes that node has missed.
 fn overtaken(
     first: &str,
     second: &str,
@@ -355,7 +357,8 @@ fn a_write_that_was_overtaken_by_a_later_one_does_not_undo_it() {
     }
     let unprotected = overtaken("SET k 1", "SET k 2", late, Some(Protection::Overtaken));
     assert_eq!(unprotected, ("1".to_owned(), 0));
-    // Writes at nearly the same moment race.
+    // Writes at nearly the same moment may be applied in either order, and neither counts as
+    // missed.
     let racing = overtaken("SET k 1", "SET k 2", Duration::from_millis(100), None);
     assert_eq!(racing, ("1".to_owned(), 0));
 }
@@ -558,7 +561,7 @@ fn a_cut_has_what_was_sent_before_it_and_no_write_that_the_store_refused() {
         for _ in 0..3 {
             alone.write();
         }
-        // The store's answers arrive after the cut was requested.
+        // The store's answers arrive only after the warm-up's cutover was requested.
         let answers = format!("+OK\r\n-OOM no\r\n+OK\r\n{info}");
         let cut = cut(&mut alone, &answers).unwrap();
         let place = (cut.replication_id.as_str(), cut.offset, cut.keys);

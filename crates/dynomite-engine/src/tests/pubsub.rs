@@ -1,4 +1,4 @@
-//! Pub/sub messages between engines. They need no store and no leader.
+//! Tests that engines pass pub/sub messages to each other, without a store or a leader.
 
 use dynomite_protocol::resp::Request;
 

@@ -1,4 +1,4 @@
-//! A ring in which one store is older than Redis 6.2.
+//! Tests a ring in which one store is older than Redis 6.2, and so does not know the option `PXAT`.
 
 use super::world::ring;
 use crate::Greeting;

@@ -1,4 +1,4 @@
-//! More than half of the racks must answer, for any number of racks.
+//! Tests that a quorum needs answers from more than half of the racks, for any number of racks.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Every rack holds every key, wherever it was written.
+//! Tests that every rack gets every key, whichever node the client wrote it through.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,5 @@
-//! Requests under a ring map, and during a handover whose outcome is unknown.
+//! Tests how requests are routed by the ring map, which says which token owns which keys. This
+//! includes a handover of keys between two tokens whose outcome is still unknown.
 
 use dynomite_protocol::order::Term;
 use dynomite_protocol::rescale::{DesiredRescale, Move, RescaleTask};
@@ -7,7 +8,7 @@ use dynomite_protocol::ring_map::{Owners, RingMap};
 use super::world::{World, ring, token};
 use crate::limits::TICK;
 
-/// Owners in which the first `groups` of a rack's two nodes own all keys.
+/// An assignment of keys to tokens, in which the first `groups` of a rack's two nodes own all keys.
 fn owners(groups: usize) -> Owners {
     Owners::of_ids((0..groups).map(|it| token(it, 2))).unwrap()
 }
@@ -24,9 +25,9 @@ fn desired(world: &mut World, node: usize, map: RingMap, task: Option<RescaleTas
     world.nodes[node].engine.set_rescale(now, Some(desired));
 }
 
-/// Nodes 0 and 1 have started during a handover from node 0 to node 1. The handover cannot be
-/// completed or abandoned, because the ring has no leaders. Returns a key that stays, and a key
-/// that moves.
+/// Starts nodes 0 and 1 in the middle of a rescale that hands keys over from node 0 to node 1. The
+/// nodes can neither complete nor abandon the handover, because the ring has no leaders. Returns a
+/// key that stays, and a key that moves.
 fn begin_hold(world: &mut World) -> [String; 2] {
     let order = Move {
         owners: owners(2),
@@ -50,7 +51,8 @@ fn begin_hold(world: &mut World) -> [String; 2] {
     })
 }
 
-/// Completes the handover. Only node 0 gets the new map, and node 1 learns it from node 0.
+/// Completes the handover of keys. Only node 0 gets the new ring map (the assignment of keys to
+/// tokens), and node 1 learns it from node 0.
 fn complete(world: &mut World) {
     desired(
         world,

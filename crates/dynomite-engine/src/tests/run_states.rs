@@ -1,4 +1,5 @@
-//! The run states, as a warm-up uses them.
+//! Tests the engine's run states (standby, writes only, resuming and normal), which a node goes
+//! through during a warm-up.
 
 use std::time::Duration;
 

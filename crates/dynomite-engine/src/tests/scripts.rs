@@ -1,4 +1,5 @@
-//! A script is executed by every rack or by no rack, whichever scripts the stores have cached.
+//! Tests that either every rack or no rack executes a script, whichever scripts the stores have
+//! cached.
 
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::resp::Request;

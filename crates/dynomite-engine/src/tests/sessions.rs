@@ -1,4 +1,4 @@
-//! Valid and invalid input from clients and peers.
+//! Tests how the engine handles valid and invalid input from clients and peers.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -365,8 +365,9 @@ fn peers_are_answered_in_the_form_of_netflix() {
     );
 }
 
-/// All requests share one connection to a store. A request that blocked it, silenced it or changed
-/// its mode would affect the writes of every client.
+/// Tests that no request can block the connection to the store, turn off its replies or change its
+/// mode. All clients share that connection, so such a request would affect the writes of every
+/// client.
 #[test]
 fn nobody_keeps_or_changes_the_connection_to_a_store() {
     let mut world = ring(2, 1);

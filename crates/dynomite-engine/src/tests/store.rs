@@ -1,4 +1,4 @@
-//! A simulated store that implements just enough of Redis to show what the engine has sent.
+//! Simulates a store. It implements just enough of Redis to show what the engine has sent.
 
 use std::collections::BTreeMap;
 
@@ -18,8 +18,8 @@ pub(super) struct Store {
     pub(super) refuses_with: Option<&'static str>,
     /// When set, every request gets these bytes for an answer.
     pub(super) answers_with: Option<Bytes>,
-    /// Reverses the order of elements in replies, as two real stores may order the same set
-    /// differently.
+    /// Whether the store reverses the order of elements in its replies. This imitates two real
+    /// stores that order the same set differently.
     pub(super) reversed: bool,
     /// Whether the store has every script cached. Otherwise it has no script.
     pub(super) knows_scripts: bool,
@@ -33,7 +33,7 @@ pub(super) struct StoreSession {
 }
 
 impl StoreSession {
-    /// Executes what has fully arrived and returns the replies.
+    /// Executes the requests that have fully arrived, and returns the replies.
     pub(super) fn receive(&mut self, store: &mut Store, bytes: &[u8]) -> Vec<Bytes> {
         self.inbox.extend_from_slice(bytes);
         let mut replies = Vec::new();

@@ -1,4 +1,4 @@
-//! Nodes are added, change their address and are removed while the ring runs.
+//! Tests that nodes can be added, change their address and be removed while the ring runs.
 
 use std::time::Duration;
 

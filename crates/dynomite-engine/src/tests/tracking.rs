@@ -1,4 +1,5 @@
-//! The limits of client-side caching. The simulated store reports no changes.
+//! Tests the limits of client-side caching (`CLIENT TRACKING`). The simulated store reports no
+//! changed keys.
 
 use super::world::{World, ring};
 use crate::limits::{MAX_TRACKED_BYTES, SUBSCRIBE_TIMEOUT, TICK, UNREPORTED_CACHE_TTL};

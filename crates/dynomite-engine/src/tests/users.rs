@@ -1,4 +1,4 @@
-//! Passwords and ACL rules, and how changes to them affect connected clients.
+//! Tests passwords and ACL rules, and how changes to them affect connected clients.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ fn set_users(world: &mut World, text: &str, allow_anonymous: bool) {
     world.run();
 }
 
-/// One node; its store answers each request with a nil.
+/// Creates a ring of one node with the users in `text`. Its store answers each request with a nil.
 fn node_with(text: &str) -> World {
     let mut world = ring(1, 1);
     world.nodes[0].store.answers_with = Some(NIL.into());
@@ -31,7 +31,7 @@ fn app(rules: &str) -> String {
     format!("{CLOSED}\nuser app on >app {rules}")
 }
 
-/// A new client that has sent these requests.
+/// Connects a new client, and sends these requests, which must succeed.
 fn client_after(world: &mut World, requests: &str) -> usize {
     let client = world.connect(0);
     for request in requests.split("; ") {
@@ -41,7 +41,7 @@ fn client_after(world: &mut World, requests: &str) -> usize {
     client
 }
 
-/// Asserts how the answers to requests begin.
+/// Sends each request in `table`, and asserts that its answer begins with the given text.
 #[track_caller]
 fn expect(world: &mut World, client: usize, table: &[(&str, &str)]) {
     for (request, start) in table {
@@ -54,7 +54,8 @@ fn expect(world: &mut World, client: usize, table: &[(&str, &str)]) {
 fn rules_can_name_every_command() {
     for command in command::all() {
         let named = AclCommand::named(command.name.as_bytes()).expect(command.name);
-        // No store has `MAINT_NOTIFICATIONS`, so the rule for `CLIENT` applies to it.
+        // Skip `CLIENT MAINT_NOTIFICATIONS`. No store has this subcommand, so the ACL rule for
+        // `CLIENT` applies to it.
         for word in command
             .subcommands
             .iter()

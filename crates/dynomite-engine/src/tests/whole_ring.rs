@@ -1,4 +1,5 @@
-//! Commands for the whole ring, and commands that follow a refused command.
+//! Tests commands that cover the whole ring, such as `KEYS` and `SCAN`, and commands that follow a
+//! refused command.
 
 use std::collections::BTreeSet;
 
@@ -49,7 +50,7 @@ fn another_database_gets_nothing() {
     }
 }
 
-/// The bulk strings of an answer that are keys of [`fill`].
+/// Extracts from an answer the key names that [`fill`] has written.
 fn keys(answer: &str) -> BTreeSet<String> {
     let lines = answer.split("\r\n").filter(|line| line.starts_with("key:"));
     lines.map(str::to_owned).collect()
@@ -74,7 +75,7 @@ fn questions_about_all_keys_are_answered_for_the_whole_ring() {
     // Another rack answers for a node that is down.
     world.kill(1);
     assert_eq!(keys(&world.once(0, "KEYS *")), all);
-    // In a ring with one key, two of the three stores have no key to return.
+    // `RANDOMKEY` must find the ring's only key, although two of the three stores are empty.
     let mut world = ring(1, 3);
     fill(&mut world, 1);
     for _ in 0..5 {
@@ -82,7 +83,7 @@ fn questions_about_all_keys_are_answered_for_the_whole_ring() {
     }
 }
 
-/// The cursor of a page, and its keys.
+/// Parses an answer to `SCAN` into its cursor and its keys.
 fn page(answer: &str) -> (String, BTreeSet<String>) {
     let cursor = answer.split("\r\n").nth(2).unwrap_or_default();
     (cursor.to_owned(), keys(answer))
@@ -165,7 +166,7 @@ fn info_does_not_wait_for_a_silent_node() {
     world.nodes[1].frozen = true;
     assert_eq!(world.ask(client, "INFO"), "");
     world.pass(MAX_SUSPECT_TIMEOUT + TICK);
-    // The simulated store has no `INFO`, so its own answer is an error.
+    // This error shows that `INFO` has reached the simulated store, which does not support it.
     assert_eq!(world.received(client), "-ERR unknown command\r\n");
     assert_eq!(
         world.nodes[0]

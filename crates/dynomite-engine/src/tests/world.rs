@@ -1,4 +1,5 @@
-//! Engines, stores and clients wired together, with a simulated clock.
+//! Simulates a ring for tests, by connecting engines, stores and clients in memory under a
+//! simulated clock.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
@@ -32,7 +33,7 @@ pub(super) struct Node {
     pub(super) engine: Engine,
     pub(super) store: Store,
     pub(super) store_is_up: bool,
-    /// The process reads no input, as if it were suspended.
+    /// Whether the engine reads no input, as if its process were suspended.
     pub(super) frozen: bool,
     pub(super) is_up: bool,
     settings: Settings,
@@ -62,7 +63,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 /// The port at which nodes accept clients.
 pub(super) const CLIENT_PORT: u16 = 8102;
 
-/// Tokens of a rack of `count` nodes.
+/// The token of node `index` in a rack of `count` nodes.
 pub(super) fn token(index: usize, count: usize) -> Token {
     let step = u32::MAX / u32::try_from(count).unwrap();
     Token(step * u32::try_from(index).unwrap() + 1000)
@@ -124,7 +125,8 @@ impl World {
         world
     }
 
-    /// The same ring, in which each node has just learnt of the others.
+    /// Returns the same ring in the state just after it has grown, in which each node has only just
+    /// learnt of the others.
     pub(super) fn grown(mut self) -> Self {
         let seeds: Vec<Seed> = self.nodes.iter().map(|it| it.seed.clone()).collect();
         for is_alone in [true, false] {
@@ -382,7 +384,8 @@ impl World {
         Some(End::Engine(to, Conn::Session(id)))
     }
 
-    /// Delivers the bytes that one end sent before its connection ends.
+    /// Delivers the bytes that are still in transit from one end of a connection, before that
+    /// connection is closed.
     fn arrive(&mut self, from: End) {
         let to = self.wires.get(&from).copied();
         let (arriving, rest): (VecDeque<_>, VecDeque<_>) = std::mem::take(&mut self.in_transit)
@@ -430,7 +433,7 @@ impl World {
         }
     }
 
-    /// Every connection of a node, or of its store, breaks.
+    /// Breaks all connections of a node, or only those of its store.
     fn break_connections(&mut self, of_node: usize, store_only: bool) {
         let ends: Vec<End> = self
             .wires
@@ -512,7 +515,7 @@ impl World {
         }
     }
 
-    /// Lets time pass.
+    /// Advances the simulated clock tick by tick, and delivers all messages after each tick.
     pub(super) fn pass(&mut self, time: Duration) {
         let end = self.now + time;
         while self.now < end {
@@ -522,19 +525,21 @@ impl World {
         }
     }
 
-    /// Carries out an output of a node, for tests that inspect the outputs themselves.
+    /// Carries out one action that a node's engine has requested, such as sending bytes. This is
+    /// for tests that inspect these outputs themselves.
     pub(super) fn perform_for_test(&mut self, node: usize, output: Output) {
         self.perform(node, output);
     }
 
-    /// Delivers the bytes in transit, for tests that inspect the outputs themselves.
+    /// Delivers the bytes in transit. This is for tests that take the engines' outputs themselves
+    /// to inspect them.
     pub(super) fn deliver_for_test(&mut self) {
         while let Some((to, bytes)) = self.in_transit.pop_front() {
             self.deliver(to, &bytes);
         }
     }
 
-    /// The session a client has at its node.
+    /// The node to which a client is connected, and the client's session there.
     pub(super) fn session_of(&self, client: usize) -> Option<(usize, SessionId)> {
         match self.wires.get(&End::Client(client)) {
             Some(End::Engine(node, Conn::Session(id))) => Some((*node, *id)),

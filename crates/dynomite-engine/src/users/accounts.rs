@@ -1,4 +1,4 @@
-//! The users of the ring, and the permissions that a login gets from them.
+//! Holds the ACL users of the ring, and derives each client's permissions from them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -8,12 +8,12 @@ use subtle::{Choice, ConstantTimeEq as _};
 
 use super::Login;
 
-/// A user, and what the engine derives from its rules.
+/// An ACL user, together with the Lua code that the engine generates from the user's rules.
 #[derive(Debug)]
 pub(crate) struct UserAccount {
     pub(super) user: User,
-    /// The Lua code that enforces the user's rules in scripts. It is generated for the user's first
-    /// script.
+    /// The Lua code that enforces the user's ACL rules in scripts. The engine generates it when the
+    /// user first runs a script.
     pub(super) sandbox: OnceLock<String>,
 }
 
@@ -66,7 +66,8 @@ impl Accounts {
             let (name, sandbox) = (user.name.clone().into_bytes(), OnceLock::new());
             (name, Arc::new(UserAccount { user, sandbox }))
         };
-        // A later entry replaces an earlier entry with the same name.
+        // Put the built-in default user first, so that a configured user with the same name
+        // replaces it.
         let users = std::iter::once(User::open_default()).chain(users);
         Self {
             by_name: users.map(entry).collect(),

@@ -1,5 +1,5 @@
-//! `ACL` and its subcommands. They are read-only, because the users come from the `DynomiteCluster`
-//! resource.
+//! Implements `ACL` and its subcommands. They are read-only, because the users come from the
+//! `DynomiteCluster` resource.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::acl::{AclCommand, CATEGORIES, Selector, User, find_category};
@@ -21,8 +21,9 @@ fn commands_in(category: &[u8]) -> Bytes {
     write::strings_reply(commands.map(|it| it.name))
 }
 
-/// A selector's fields for `ACL GETUSER`: each name, followed by its rules. Only Valkey has
-/// `databases`, so that field appears only if it restricts something.
+/// Describes an ACL selector for `ACL GETUSER`, as a list of field names that are each followed by
+/// their rules. The field `databases` appears only if it restricts something, because only Valkey
+/// has it.
 fn describe_selector(selector: &Selector) -> Vec<String> {
     let fields = [
         ("commands", Some(selector.command_rules())),
@@ -90,7 +91,8 @@ impl Users {
         }
     }
 
-    /// `ACL DRYRUN`. As in Valkey, the request is checked for the calling client's database.
+    /// Answers `ACL DRYRUN`. As in Valkey, it checks the request against the calling client's
+    /// database.
     fn dry_run(&self, database: Database, catalog: &Catalog, request: &Request) -> Bytes {
         let not_found = |what: &str, at: usize| {
             write::error_reply(&format!(

@@ -1,4 +1,4 @@
-//! The databases that a request uses, and whether a rule with `db=` allows them.
+//! Finds the databases that a request uses, and checks them against the ACL rule `db=`.
 
 use dynomite_protocol::acl::{AclCommand, Selector, find_category};
 use dynomite_protocol::database::Database;
@@ -6,7 +6,8 @@ use dynomite_protocol::resp::Request;
 
 use crate::command::{Class, Command, target_database};
 
-/// Whether a command reads or writes the selected database. Valkey decides that by these categories.
+/// Whether a command reads or writes the selected database. This uses the same ACL categories as
+/// Valkey does.
 fn concerns_data(named: &AclCommand) -> bool {
     let mut categories = ["keyspace", "read", "write"]
         .into_iter()
@@ -14,8 +15,8 @@ fn concerns_data(named: &AclCommand) -> bool {
     categories.any(|it| named.is_in(it))
 }
 
-/// The argument with the number of a forbidden database, or the command's name if the command
-/// implicitly uses a forbidden database.
+/// Checks whether a request uses a database that the ACL selector forbids. If so, returns the
+/// argument with that database's number, or the command's name if no argument names the database.
 ///
 /// Unlike in Valkey 9.1, `MOVE` and `COPY` need permission for their source database too.
 pub(super) fn forbidden_database<'a>(
@@ -32,7 +33,7 @@ pub(super) fn forbidden_database<'a>(
         "select" => Some(1),
         _ => target_database(command, request),
     };
-    // An invalid database number gets its own error later.
+    // Ignore an invalid database number here, because it gets its own error later.
     let target = target.filter(|at| {
         let database = request.number(*at).and_then(Database::new);
         database.is_some_and(|it| !selector.allows_database(it))

@@ -1,4 +1,5 @@
-//! How each command uses its keys, and whether a rule with `~`, `%R~` or `%W~` allows that use.
+//! Finds out whether a command reads or writes each of its keys, and checks that against the ACL
+//! rules `~`, `%R~` and `%W~`.
 
 use dynomite_protocol::acl::KeyUse::{Read, ReadWrite, Touch, Write};
 use dynomite_protocol::acl::{KeyUse, Selector};
@@ -26,8 +27,9 @@ pub(crate) fn used_keys<'a>(
     keys.zip(uses)
 }
 
-/// The kind of access to the first key, and to the other keys. The defaults are strict: a command
-/// that is not listed here needs more permissions than necessary, never fewer.
+/// The kind of access that a command needs to its first key, and to its other keys. The defaults
+/// are strict, so a command that is not listed here may need more permissions than necessary, but
+/// never fewer.
 #[rustfmt::skip]
 fn uses(command: &Command, request: &Request) -> (KeyUse, KeyUse) {
     let has = |from: usize, word: &[u8]| (from..request.len()).any(|at| command::is(request, at, word));

@@ -1,13 +1,13 @@
-//! Logins and permissions of clients. Only the node that a client talks to checks them: peers and
-//! stores trust the coordinator.
+//! Checks the logins and permissions of clients. Only the node to which a client is connected
+//! checks them. Peers and stores trust that node.
 //!
 //! | files | contents |
 //! |---|---|
 //! | `mod` | the clients' logins: by password, by certificate, or as the default user |
 //! | `accounts` | the users, and the permissions that a login gets from them |
 //! | `permission`, `key_use`, `database_use` | whether a user may send a request |
-//! | `sandbox` | the same for the calls of a script |
-//! | `acl_command` | `ACL` |
+//! | `sandbox` | whether a user's script may make a call |
+//! | `acl_command` | the command `ACL` |
 
 mod accounts;
 mod acl_command;
@@ -42,15 +42,15 @@ const NO_PASSWORD: &str = "ERR AUTH <password> called without any password confi
 struct Login {
     /// The user that the client has authenticated as.
     user: Option<String>,
-    /// The hash of the password that the client gave, if its user accepted any password at that
-    /// time. It is checked when the user gets a first password, so that a client with a wrong
-    /// password does not stay logged in.
+    /// The hash of the password that the client gave while its user still accepted any password.
+    /// The engine checks the hash when the user gets a first password, so that a client with a
+    /// wrong password does not stay logged in.
     unchecked: Option<String>,
-    /// The user in the client's certificate. `RESET` returns to that user.
+    /// The user named in the client's TLS certificate. `RESET` returns the client to that user.
     certified: Option<String>,
-    /// Derived from the fields above and the accounts.
+    /// The client's current permissions, derived from the fields above and the users' ACL rules.
     rights: Rights,
-    /// How many consecutive checks have found the client unauthenticated.
+    /// How many of the periodic login checks in a row have found the client unauthenticated.
     checks_without_rights: u32,
 }
 
@@ -66,7 +66,7 @@ impl Login {
     }
 }
 
-/// What a change of the users means for a connected client.
+/// What an update of the ring's ACL users means for a connected client.
 pub(crate) enum Review {
     /// The client may continue as before.
     Unaffected,

@@ -1,4 +1,4 @@
-//! Whether a user may send a request.
+//! Checks whether a user's ACL rules allow a request.
 
 use dynomite_protocol::acl::{AclCommand, CATEGORIES, Selector, User, find_category};
 use dynomite_protocol::database::Database;
@@ -28,7 +28,7 @@ pub(super) enum Denial<'a> {
 }
 
 impl Denial<'_> {
-    /// The answer to `ACL DRYRUN`.
+    /// Describes the missing permission, in the words of `ACL DRYRUN`.
     pub(super) fn explain(self, user: &User) -> String {
         let what = match self {
             Self::Command(name) => format!("run the '{name}' command"),
@@ -51,8 +51,8 @@ impl Denial<'_> {
     }
 }
 
-/// A request's command or subcommand, as ACL rules refer to it; `None` for a command that only the
-/// store knows.
+/// A request's command or subcommand, as ACL rules refer to it. Returns `None` for a command that
+/// is not in the engine's ACL table.
 fn named(command: &Command, request: &Request) -> Option<&'static AclCommand> {
     let named = match command.name {
         "help" => AclCommand::named(&request.arg(0).to_ascii_lowercase()),
@@ -69,7 +69,8 @@ pub(crate) fn is_administration(command: &Command, request: &Request) -> bool {
     found.is_some_and(|(named, admin)| named.is_in(admin))
 }
 
-/// Whether the rules allow a command that only some stores have.
+/// Whether an ACL selector allows a command that is not in the engine's ACL table, because only
+/// some stores have it.
 pub(super) fn allows_unlisted(selector: &Selector, command: &Command) -> bool {
     match command.categories {
         [] => selector.allows_unknown(command.name, &possible_categories(command)),
@@ -77,8 +78,9 @@ pub(super) fn allows_unlisted(selector: &Selector, command: &Command) -> bool {
     }
 }
 
-/// The ACL categories that a command learned from the store may be in. Some categories are ruled
-/// out, because the engine forwards only ordinary commands on keys.
+/// The ACL categories to which a command may belong, if the engine knows the command only from the
+/// store's `COMMAND`. Some categories are ruled out, because the engine forwards such a command
+/// only if it is an ordinary command on keys.
 fn possible_categories(command: &Command) -> Vec<usize> {
     let other = match command.access {
         Access::Read => "write",
@@ -99,8 +101,8 @@ fn possible_categories(command: &Command) -> Vec<usize> {
         .collect()
 }
 
-/// Whether a selector allows a channel or pattern. As in Redis, a `PSUBSCRIBE` pattern must be
-/// identical to the pattern of a rule.
+/// Whether an ACL selector allows a pub/sub channel or pattern. As in Redis, a `PSUBSCRIBE` pattern
+/// must be identical to the pattern of a rule.
 fn allows_topic(selector: &Selector, kind: TopicKind, name: &[u8]) -> bool {
     let allows = |rule: &String| match kind {
         TopicKind::Pattern => rule.as_bytes() == name,
@@ -109,7 +111,8 @@ fn allows_topic(selector: &Selector, kind: TopicKind, name: &[u8]) -> bool {
     selector.has_all_channels() || selector.channels().iter().any(allows)
 }
 
-/// A monitor sees all keys, values and messages, so permission for the command alone is not enough.
+/// Whether a user may run `MONITOR`. It shows all keys, values and messages, so permission for the
+/// command alone is not enough.
 fn may_monitor(user: &User) -> bool {
     user.selectors().any(|it| {
         AclCommand::named(b"monitor").is_some_and(|named| it.allows(named, b""))
@@ -119,7 +122,8 @@ fn may_monitor(user: &User) -> bool {
     })
 }
 
-/// The permission that the user is missing; `None` if one selector allows the whole request.
+/// The permission that a user is missing for a request; `None` if one of the user's ACL selectors
+/// allows the whole request.
 pub(super) fn denial<'a>(
     user: &User,
     database: Database,
@@ -150,7 +154,8 @@ pub(super) fn denial<'a>(
     }
     let keys = used_keys(command, request);
     let allows_unnamed_keys = |it: &Selector| match command.class {
-        // `FT.DROPINDEX` may delete the documents.
+        // Require write access to all keys too, because `FT.DROPINDEX` may delete the indexed
+        // documents.
         Class::Search(IndexUse::Change) => reads_all_keys(it) && writes_all_keys(it),
         Class::Search(_) | Class::WholeRing(Gather::OneNode) => reads_all_keys(it),
         _ => true,
@@ -170,7 +175,7 @@ pub(super) fn denial<'a>(
     Some(denial)
 }
 
-/// The error for a user's request; `None` if it may run.
+/// The error with which to refuse a user's request; `None` if the user's ACL rules allow it.
 pub(super) fn objection(
     user: &User,
     database: Database,
@@ -200,7 +205,7 @@ pub(super) fn objection(
     }
 }
 
-/// Whether every client may send this command.
+/// Whether every client may send this command, even before it has authenticated.
 pub(super) fn is_free(command: &Command) -> bool {
     matches!(command.name, "auth" | "hello" | "quit" | "reset")
 }
@@ -208,7 +213,7 @@ pub(super) fn is_free(command: &Command) -> bool {
 /// Why a client may not send a request.
 pub(crate) enum Forbidden {
     WithoutLogin,
-    /// The rules of its user forbid it, with this error.
+    /// The ACL rules of the client's user forbid the request. The string is the error to return.
     ByRules(String),
 }
 

@@ -29,15 +29,15 @@ use crate::command::{Access, Catalog, Command, glob};
 use crate::interface::{SessionId, Settings};
 use crate::lua::include_lua;
 
-/// Globals that a script does not see.
+/// The Lua globals that the sandbox hides from a script.
 const HIDDEN: &str = "_G,getfenv,setfenv,load,loadstring,newproxy,\
     __redis__err__handler,__server__err__handler";
 
-/// Globals that the sandbox replaces. `getmetatable` is among them because all scripts share the
-/// metatable of strings.
+/// The Lua globals that the sandbox replaces with its own versions. `getmetatable` is among them,
+/// because all scripts share the metatable of strings.
 const REPLACED: &str = "redis,server,getmetatable";
 
-/// Globals through which a script cannot reach any other global.
+/// The Lua globals that a script may use freely, because they lead to no other global.
 const HARMLESS: &str = "ARGV,KEYS,_VERSION,assert,bit,cjson,cmsgpack,collectgarbage,coroutine,error,\
     gcinfo,ipairs,math,next,os,pairs,pcall,rawequal,rawget,rawset,select,setmetatable,string,struct,\
     table,tonumber,tostring,type,unpack,xpcall";
@@ -53,7 +53,8 @@ const TOO_LARGE: &str = "ERR Dynomite: the script and the rules of its user are 
 const NO_FUNCTIONS: &str = "NOPERM Dynomite: only a user with `~* &* +@all` and no `db=` may call or change \
     functions, because they run with all permissions: use EVAL, or such a user";
 
-/// The error for a command that calls or changes functions, because functions cannot be sandboxed.
+/// Returns an error if the command calls or changes Redis functions. A restricted user may not do
+/// that, because the engine cannot enforce ACL rules inside a function.
 pub(super) fn function_objection(command: &Command) -> Option<String> {
     let changes = command.name == "function" && command.access == Access::Write;
     (changes || matches!(command.name, "fcall" | "fcall_ro")).then(|| NO_FUNCTIONS.to_owned())
@@ -65,7 +66,7 @@ fn quoted(bytes: &[u8]) -> String {
         if byte.is_ascii_graphic() && !b"'\\".contains(&byte) {
             out.push(char::from(byte));
         } else {
-            // Writing to memory does not fail.
+            // Ignore the result, because writing to a `String` cannot fail.
             let _ = write!(out, "\\{byte:03}");
         }
     }
@@ -88,8 +89,9 @@ fn lua_pattern(mut pattern: &[u8]) -> Option<Vec<u8>> {
         let (inside, outside): (Vec<u8>, Vec<u8>) =
             (0..=u8::MAX).partition(|byte| glob::step(pattern, *byte).is_some());
         pattern = glob::step(pattern, *inside.first()?)?;
-        // A NUL would end a Lua pattern. Rules contain no NUL, so only a negated class can match a
-        // NUL, and that class is written as negated too.
+        // Never write a NUL, because it would end the Lua pattern. ACL rules contain no NUL, so
+        // only a negated character class can match one. Write such a class in negated form in Lua
+        // too.
         let (start, members): (&[u8], _) = match (&inside[..], &outside[..]) {
             (_, []) => (b".", outside),
             ([_], _) => (b"", inside),
@@ -104,7 +106,7 @@ fn lua_pattern(mut pattern: &[u8]) -> Option<Vec<u8>> {
     Some(out)
 }
 
-/// A list of `{pattern, reads, writes}`.
+/// Renders ACL rules as a Lua list of `{pattern, reads, writes}` tables.
 fn lua_rules<'a>(rules: impl Iterator<Item = (&'a String, KeyUse)>) -> String {
     let rules = rules.filter_map(|(pattern, right)| {
         let pattern = quoted(&lua_pattern(pattern.as_bytes())?);
@@ -114,7 +116,7 @@ fn lua_rules<'a>(rules: impl Iterator<Item = (&'a String, KeyUse)>) -> String {
     format!("{{{}}}", rules.collect::<Vec<_>>().join(","))
 }
 
-/// A selector as a Lua table. A missing field allows everything.
+/// Renders an ACL selector as a Lua table. A missing field allows everything.
 fn lua_selector(selector: &Selector, catalog: &Catalog) -> String {
     let mut fields = vec![format!("reads_all={}", reads_all_keys(selector))];
     if !selector.has_all_commands() {
@@ -145,8 +147,8 @@ fn lua_selector(selector: &Selector, catalog: &Catalog) -> String {
     format!("{{{}}}", fields.join(","))
 }
 
-/// The sandbox's code for a user. It is a single line, so that Lua's own errors keep their line
-/// numbers.
+/// Generates the Lua code that enforces a user's ACL rules in a script. It is a single line, so
+/// that the line numbers in the script's errors stay correct.
 fn sandbox_of(user: &User, catalog: &Catalog) -> String {
     let selectors: Vec<String> = user
         .selectors()
@@ -159,8 +161,9 @@ fn sandbox_of(user: &User, catalog: &Catalog) -> String {
     )
 }
 
-/// The length of a first line such as `#!lua flags=no-writes`, which must stay the first line. Any
-/// other `#!` line ends up after the sandbox, where it causes a syntax error.
+/// The length of a script's first line if it is a shebang such as `#!lua flags=no-writes`, and 0
+/// otherwise. The sandbox's code is inserted after that line. Any other kind of `#!` line ends up
+/// after the sandbox's code, and causes a syntax error there.
 fn first_line(script: &[u8]) -> usize {
     let Some(rest) = script.strip_prefix(b"#!lua") else {
         return 0;
@@ -175,11 +178,11 @@ fn first_line(script: &[u8]) -> usize {
 }
 
 impl Users {
-    /// An `EVAL` whose script is limited to the client's permissions; `None` if the client has all
-    /// permissions.
+    /// Rewrites an `EVAL` so that its script is limited to the client's permissions. Returns `None`
+    /// if the client has all permissions.
     ///
     /// The script starts in `database`. It may refer to another database only if `is_translated` is
-    /// set, which means that a guard translates the database numbers.
+    /// set. That means that other injected Lua code maps clients' database numbers to the store's.
     pub(crate) fn sandboxed(
         &self,
         settings: &Settings,
@@ -212,8 +215,8 @@ impl Users {
         ]
         .concat();
         let request = request.with_arg(1, &script);
-        // Refuse a request that has grown too large, because a peer would close the connection over
-        // it.
+        // Refuse a request that the added code has made too large, because a peer that received it
+        // would close the connection.
         if request.raw().len() > settings.max_request_bytes {
             return Err(write::error_reply(TOO_LARGE));
         }

@@ -1,4 +1,5 @@
-//! Which differences between replicas are real, and how many of them one round repairs.
+//! Decides which differences between replicas are real, and limits how many of them one round of
+//! comparison repairs.
 //!
 //! A key that differs is read twice. Each replica's *vote* is its state of the key: a digest of the
 //! value, or that the key is absent.
@@ -21,28 +22,33 @@ use dynomite_api::contract::{CompareTally, Coverage, Key, KeyVote};
 
 use super::verdict::{Verdict, same, verdict};
 
-/// The most keys that wait for their second read. At this limit the scan pauses.
+/// The most keys that may wait for the second read which confirms a difference. At this limit the
+/// scan pauses.
 const SUSPECTS_MAX: usize = 1024;
 
 const SUSPECT_BYTES_MAX: usize = 256 << 10;
 
-/// The most differences that one round repairs. Then the round ends, and another follows.
+/// The most differing keys that one round of comparison repairs. At this limit the round ends, and
+/// another follows.
 const DIFFERENT_MAX: usize = 1024;
 
 const DIFFERENT_BYTES_MAX: usize = 256 << 10;
 
-/// The minimum time between the two reads of a key that differs.
+/// The minimum time between the two reads of a key that differs. It lets writes in flight reach all
+/// replicas.
 pub const SETTLE_DELAY: Duration = Duration::from_secs(6);
 
-/// Whether no replica's vote has changed. An expiry that is computed from the remaining time can
-/// differ by a millisecond.
+/// Whether every replica has the same state of a key (its *vote*) as before. Expiry times need not
+/// be exactly equal, because they are computed from the remaining TTL and can differ by a
+/// millisecond.
 pub fn unchanged(now: &[KeyVote], before: &[KeyVote]) -> bool {
     let mut pairs = now.iter().zip(before);
     now.len() == before.len() && pairs.all(|(now, before)| same(now, before))
 }
 
-/// Whether a key may be repaired: each replica has its earlier value or the winning value. Replicas
-/// are repaired one by one, and one repair must not block the next.
+/// Whether a differing key may be overwritten with the winning value. That requires each replica to
+/// have either its earlier value or the winning value. The winning value is allowed because
+/// replicas are repaired one by one, and one repair must not block the next.
 pub fn repairable(now: &[KeyVote], before: &[KeyVote]) -> bool {
     let Verdict::Differ { winner, losers } = verdict(before) else {
         return false;
@@ -51,7 +57,7 @@ pub fn repairable(now: &[KeyVote], before: &[KeyVote]) -> bool {
     now.len() == before.len() && (0..now.len()).all(|at| same(&now[at], &before[at]) || given(at))
 }
 
-/// A key that differed in the same way at both reads.
+/// A key that differed between the replicas in the same way at two reads, and so needs repair.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
     pub key: Key,
@@ -60,9 +66,9 @@ pub struct Difference {
     pub losers: Vec<usize>,
 }
 
-/// The state of one comparison. *Suspects* are keys that differed at the first read, and
-/// *differences* are those that the second read confirmed. Memory use is bounded, however many keys
-/// differ.
+/// The state of one comparison of replicas. *Suspects* are keys that differed at the first read.
+/// *Differences* are suspects that the second read confirmed. Memory use is bounded, however many
+/// keys differ.
 #[derive(Debug, Default)]
 pub struct Comparison {
     suspects: BTreeMap<Key, Vec<KeyVote>>,
@@ -75,7 +81,8 @@ pub struct Comparison {
 }
 
 impl Comparison {
-    /// Records the first read of a key. `now` counts from any fixed moment.
+    /// Records the first read of a key, with each replica's state of it in `votes`. `now` counts
+    /// from any fixed moment.
     pub fn first(&mut self, key: Key, votes: Vec<KeyVote>, now: Duration) {
         self.tally.compared += 1;
         match verdict(&votes) {
@@ -114,23 +121,24 @@ impl Comparison {
         self.tally.unreadable += keys;
     }
 
-    /// Whether the suspects must be read again before more keys are scanned.
+    /// Whether so many keys differed at their first read that they must be read again before the
+    /// scan continues.
     pub fn is_full(&self) -> bool {
         self.suspects.len() >= SUSPECTS_MAX || self.suspect_bytes >= SUSPECT_BYTES_MAX
     }
 
-    /// Whether so many keys differ that the round ends here.
+    /// Whether so many keys differ that this round of the comparison must stop scanning.
     pub fn is_over(&self) -> bool {
         self.differences.len() >= DIFFERENT_MAX || self.different_bytes >= DIFFERENT_BYTES_MAX
     }
 
-    /// Records that keys were skipped because too many differ.
+    /// Records that the comparison has stopped before the last key, because too many keys differ.
     pub fn ends_early(&mut self) {
         self.tally.more = true;
     }
 
-    /// When all suspects may be read again: `settle` after the latest suspect was found. `None` if
-    /// there are no suspects.
+    /// When the keys that differed at their first read may be read again, which is `settle` after
+    /// the latest of them was found. `None` if there are no such keys.
     pub fn ripe_at(&self, settle: Duration) -> Option<Duration> {
         (!self.suspects.is_empty()).then(|| self.seen.saturating_add(settle))
     }
@@ -140,7 +148,7 @@ impl Comparison {
         self.suspects.keys().take(most).cloned().collect()
     }
 
-    /// Records the second read of a suspect.
+    /// Records the second read of a key that differed at its first read.
     pub fn second(&mut self, key: &Key, votes: Vec<KeyVote>) {
         let Some(before) = self.suspects.remove(key) else {
             return;
@@ -149,7 +157,8 @@ impl Comparison {
         let losers = match verdict(&votes) {
             Verdict::Same => return self.count_equal(&votes),
             Verdict::Differ { losers, .. } if unchanged(&votes, &before) => losers,
-            // The key was written between the two reads. The next round checks it again.
+            // The key was written between the two reads, so skip it. The next round of comparison
+            // checks it again.
             _ => return self.count_changing(),
         };
         self.tally.different += 1;
@@ -175,7 +184,8 @@ impl Comparison {
     }
 }
 
-/// The time between the two reads: as long as a write can be in flight, and at least `least`.
+/// The time to wait between the two reads of a differing key. It is as long as a write can be in
+/// flight, and at least `least`.
 pub fn settle_time(least: Duration, engine_timeout: Duration) -> Duration {
     least.max(engine_timeout + engine_timeout / 5)
 }
@@ -190,7 +200,8 @@ pub(super) mod tests {
 
     const SETTLE_DELAY: Duration = Duration::from_secs(6);
 
-    /// `-` is absent, `e` maybe evicted, `?` unknown. A letter is a value, and `+` adds an expiry.
+    /// Parses each replica's state of a key. `-` means absent, `e` possibly evicted, and `?`
+    /// unknown. Any other word is a value, and `+` adds an expiry time.
     pub(in crate::comparison) fn votes(text: &str) -> Vec<KeyVote> {
         let vote = |word: &str| match word {
             "-" => KeyVote::Absent,
@@ -229,7 +240,7 @@ pub(super) mod tests {
             ("- - -", Verdict::Same),
             ("a b a", differ(0, &[1])),
             ("b a a", differ(1, &[0])),
-            // The majority lacks the key: it was deleted.
+            // If the majority does not have the key, it counts as deleted.
             ("- a -", differ(0, &[1])),
             ("a - a", differ(0, &[1])),
             // Without a majority, the first replica that has the key wins.
@@ -249,13 +260,14 @@ pub(super) mod tests {
             ("e e e", Verdict::Same),
             ("? a b", Verdict::Unclear),
             ("? a a", Verdict::Unclear),
-            // Expiry counts, with a few seconds of slack.
+            // Expiry times are compared too, with a tolerance of a few seconds.
             ("a+100000 a+104000 a+100000", Verdict::Same),
             ("a+100000 a+109000 a+100000", differ(0, &[1])),
             ("a a+100000 a", differ(0, &[1])),
             ("a", Verdict::Same),
-            // Stores estimate sizes differently. So some may find a value too large to digest, and
-            // report only an outline of it.
+            // `list:` is a value that its store found too large to digest, and so described only in
+            // outline. Other stores may digest the same value, because stores estimate sizes
+            // differently.
             ("list: list:a list:a", Verdict::Same),
             ("list: list:a set:a", differ(0, &[2])),
         ] {
@@ -270,7 +282,7 @@ pub(super) mod tests {
             ("a b c", "a a c", true),
             ("- b c", "b b c", true),
             ("a - -", "- - -", true),
-            // A replica was written to in between.
+            // No repair is allowed if a replica's value has changed in any other way.
             ("a b c", "d b c", false),
             ("a b c", "a d c", false),
             ("a b c", "b b c", false),
@@ -386,7 +398,8 @@ pub(super) mod tests {
     }
 
     proptest! {
-        /// After a repair all replicas agree, and a majority's value is never lost.
+        /// Tests that all replicas agree after a repair, and that the value of a majority is never
+        /// lost.
         #[test]
         fn a_repair_makes_the_replicas_equal(votes in prop::collection::vec(any_vote(), 1..6)) {
             let mut after = votes.clone();
@@ -406,7 +419,7 @@ pub(super) mod tests {
             prop_assert_eq!(verdict(&after), Verdict::Same);
         }
 
-        /// The rule does not depend on which replica leads.
+        /// Tests that the value of a majority wins, in whichever order the replicas are listed.
         #[test]
         fn a_majority_counts_wherever_it_stands(mut votes in prop::collection::vec(any_vote(), 3)) {
             let majority = (0..3).find(|at| {
@@ -446,7 +459,8 @@ pub(super) mod tests {
             ("x??", 2, None),
             ("?yy", 2, None),
             ("x~~", 2, None),
-            // At DC_ONE a write may be acknowledged by a single replica.
+            // At DC_ONE a single replica may have acknowledged a write, so two replicas cannot
+            // outvote the leader.
             ("xyy", 3, None),
             ("x--", 3, None),
             ("--y", 3, Some(2)),

@@ -1,15 +1,16 @@
-//! Which value wins while a token has a leader.
+//! Decides which value of a key wins when the replicas differ and their token has a leader.
 //!
-//! If the leader has executed a write to the key, its value is the original and wins, even against
-//! a majority: all followers may have replayed the write in the same wrong way. If the leader has
-//! not written the key, it got the value as a follower, and its vote counts like any other.
+//! If the leader has executed a write to the key, its value is the original. That value wins even
+//! against a majority, because all followers may have replayed the write in the same wrong way. If
+//! the leader has not written the key, it got the value as a follower, and its vote counts like any
+//! other.
 
 use dynomite_api::contract::{Coverage, KeyVote, Leadership};
 
 use super::verdict::{Verdict, has_majority, same, verdict};
 
-/// Whether a difference in the key stems from a write of the current leader; `None` if that is
-/// unknown.
+/// Whether the replicas' difference in a key stems from a write of the current leader; `None` if
+/// that is unknown.
 pub fn leader_has_written(replicas: &[Leadership]) -> Option<bool> {
     let leader = replicas.iter().find(|it| it.leads)?;
     // If the replicas were equal at some point in the leader's term, any difference has arisen
@@ -19,8 +20,9 @@ pub fn leader_has_written(replicas: &[Leadership]) -> Option<bool> {
     leader.has_written.or(were_equal.then_some(true))
 }
 
-/// Like [`verdict`], but gives the leader's vote its extra weight. Without a leader among these
-/// replicas, the result is the same.
+/// Decides which value of a key wins, like [`verdict`], but lets the leader's value win against a
+/// majority if the leader has written the key. Without a leader among these replicas, the result is
+/// that of [`verdict`].
 pub fn verdict_with_leader(votes: &[KeyVote], replicas: &[Leadership]) -> Verdict {
     let plain = verdict(votes);
     let mut leaders = (0..replicas.len()).filter(|at| replicas[*at].leads);
@@ -32,7 +34,8 @@ pub fn verdict_with_leader(votes: &[KeyVote], replicas: &[Leadership]) -> Verdic
     // The exception is a leader without the key: its vote alone does not delete the key.
     let is_contested = !same(&votes[leader], &votes[winner])
         && (has_majority(votes, winner) || votes[leader] == KeyVote::Absent);
-    // A follower in an earlier term may still lack writes that the leader has inherited.
+    // Let followers outvote the leader only if all are in its term. A follower in an earlier term
+    // may still be missing writes that the leader has from earlier terms.
     let is_in_sync = |it: &Leadership| it.term.is_some() && it.term == replicas[leader].term;
     let winner = match leader_has_written(replicas) {
         _ if is_damaged(leader) => winner,

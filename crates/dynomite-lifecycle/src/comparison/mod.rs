@@ -1,4 +1,4 @@
-//! Anti-entropy: the comparison of a token's replicas, key by key.
+//! Compares the replicas of a token key by key, and decides what to repair (anti-entropy).
 
 mod differences;
 mod leader;

@@ -6,11 +6,12 @@ use dynomite_api::contract::{Coverage, FieldExpiry, KeyVote, Merge};
 /// TTL, each replica counts it from a different moment.
 const EXPIRY_MARGIN_MS: u64 = 5_000;
 
-/// Which value of a key wins.
+/// The result of comparing one key across the replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Same,
-    /// No decision is possible now.
+    /// The winning value cannot be decided now, for example because a replica's state of the key is
+    /// unknown.
     Unclear,
     /// The replica at `winner` has the winning value. The replicas at `losers` have other values.
     Differ {
@@ -19,8 +20,8 @@ pub enum Verdict {
     },
 }
 
-/// The vote of a replica that does not have the key. `may_have_lost` is true if the store evicts
-/// keys or holds only a partial copy; the replica then abstains.
+/// The vote of a replica that does not have the key. The replica abstains if `may_have_lost` is
+/// true, which means that its store evicts keys or holds only a partial copy.
 pub fn vote_without_key(may_have_lost: bool) -> KeyVote {
     if may_have_lost {
         KeyVote::Abstains
@@ -29,11 +30,12 @@ pub fn vote_without_key(may_have_lost: bool) -> KeyVote {
     }
 }
 
-/// Decides which value wins. The votes are in order of precedence.
+/// Decides which value of a key wins. `votes` has each replica's state of the key, in order of
+/// precedence.
 ///
 /// The vote of more than half of the replicas wins, even if it says that the key is absent. Without
-/// a majority, the first replica that has the key wins. Nothing shows then whether a write or a
-/// deletion came last, and keeping is safer: a kept key can still be deleted. A replica that may
+/// a majority, it is unknown whether a write or a deletion came last. The first replica that has
+/// the key then wins, because a key that was wrongly kept can still be deleted. A replica that may
 /// have lost the key has no vote and is not changed.
 pub fn verdict(votes: &[KeyVote]) -> Verdict {
     if votes.contains(&KeyVote::Unknown) || votes.contains(&KeyVote::Changing) {
@@ -45,7 +47,8 @@ pub fn verdict(votes: &[KeyVote]) -> Verdict {
         let agree = having.iter().filter(|at| same(&votes[**at], &votes[with]));
         agree.count()
     };
-    // Closeness of expiry times is not transitive, so every vote is tried as the reference.
+    // Try every vote as the reference, because `same` is not transitive: it tolerates small
+    // differences in expiry times.
     if having.is_empty() || having.iter().any(|at| agreeing(*at) == having.len()) {
         return Verdict::Same;
     }
@@ -62,12 +65,13 @@ pub fn verdict(votes: &[KeyVote]) -> Verdict {
     }
 }
 
-/// When diverged replicas are merged: the replica whose state of the key (a value, or absence) the
-/// leader adopts. `None` if the leader keeps its own state. `votes[0]` is the leader's vote.
+/// Chooses the replica from which the leader takes a key's state (a value, or absence) when it
+/// merges diverged replicas. Returns `None` if the leader keeps its own state. `votes[0]` is the
+/// leader's vote.
 ///
 /// A state wins if at least `merge.deciding` replicas share it. Otherwise the leader keeps its
-/// value, because it has missed the fewest writes. If it does not have the key, it adopts another
-/// replica's value, because a kept key can still be deleted.
+/// value, because it has missed the fewest writes. If the leader does not have the key, it takes
+/// another replica's value, because a key that was wrongly kept can still be deleted.
 pub fn merge_source(votes: &[KeyVote], merge: Merge) -> Option<usize> {
     let own = votes.first().filter(|own| **own != KeyVote::Unknown)?;
     let has_value = |vote: &KeyVote| matches!(vote, KeyVote::Value { .. });
@@ -83,7 +87,7 @@ pub fn merge_source(votes: &[KeyVote], merge: Merge) -> Option<usize> {
     (!same(own, &votes[source])).then_some(source)
 }
 
-/// Whether more than half of the replicas vote like the replica at `at`.
+/// Whether more than half of the replicas have the same state of the key as the replica at `at`.
 pub fn has_majority(votes: &[KeyVote], at: usize) -> bool {
     votes.iter().filter(|it| same(it, &votes[at])).count() * 2 > votes.len()
 }
@@ -101,7 +105,7 @@ fn same_field_expiry(left: Option<FieldExpiry>, right: Option<FieldExpiry>) -> b
     left == right || is_shifted
 }
 
-/// Whether two votes show no difference.
+/// Whether two replicas' states of a key (their *votes*) count as equal.
 pub fn same(left: &KeyVote, right: &KeyVote) -> bool {
     match (left, right) {
         (

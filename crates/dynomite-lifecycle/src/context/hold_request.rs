@@ -1,4 +1,4 @@
-//! Whether the operator or an administrator wants the node out of service.
+//! Works out whether the operator or an administrator wants the node out of service.
 
 use dynomite_api::contract::HoldStore;
 
@@ -7,13 +7,14 @@ use crate::effect::Why;
 use crate::reason;
 use crate::record::Stopped;
 
-/// A request to stay out of service. It combines the operator's hold with the REST calls that stop
-/// a process.
+/// A request that the node stay out of service (a *hold*). It comes from the operator, from REST
+/// calls that stop the engine or the store, or from both.
 pub(crate) struct HoldRequest {
     pub why: Why,
     pub engine_runs: bool,
     pub store_runs: bool,
-    /// Whether all nodes of the datacenter are held together.
+    /// Whether all nodes of the datacenter are out of service together, so that this node misses no
+    /// writes.
     ring: bool,
 }
 
@@ -56,8 +57,8 @@ impl Context {
         self.hold_request().map(|request| request.why)
     }
 
-    /// Whether the node is held out of service while its replicas accept writes. It then falls out
-    /// of sync.
+    /// Whether the node is out of service on request while its replicas still accept writes. The
+    /// node then falls out of sync.
     pub(crate) fn is_held_alone(&self) -> bool {
         self.hold_request().is_some_and(|it| !it.ring) && self.desired.has_replicas()
     }

@@ -1,5 +1,5 @@
-//! The context bundles the lowest-level components, which all higher ones may use. It also answers
-//! queries that span several of them.
+//! Bundles the lowest-level components of the lifecycle into one `Context`, which all higher
+//! components may use. The context also answers queries that involve several components.
 
 mod hold_request;
 
@@ -16,11 +16,12 @@ use crate::process::{Observed, Process};
 use crate::recorder::Recorder;
 use crate::volume::DataVolume;
 
-/// The lowest-level components, as one argument. The context has no state of its own, and does not
-/// know the node's `State`.
+/// The lowest-level components of the lifecycle, bundled so that they can be passed as one
+/// argument. The context has no state of its own, and does not know the node's `State`.
 #[derive(Clone, Debug)]
 pub(crate) struct Context {
-    /// The time of the current event. Queries between events pass the time as an argument.
+    /// The time of the event that is being handled. Code that runs between events must not use this
+    /// field, and gets the time as an argument.
     pub now: Timestamp,
     pub desired: Desired,
     pub record: Recorder,
@@ -33,7 +34,8 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// Issues a command, unless another command is in flight.
+    /// Asks the sidecar to carry out a command. Does nothing if another command is still waiting
+    /// for its answer.
     pub(crate) fn command(&mut self, command: Command) {
         self.outbox.command(self.now, command);
     }
@@ -48,20 +50,22 @@ impl Context {
         self.outbox.note(true, reason, message);
     }
 
-    /// Completes and returns the command in flight, if its ID is `id`.
+    /// Handles the answer to command `id`. Returns that command, or `None` if the node is not
+    /// waiting for it.
     pub(crate) fn finish_command(&mut self, id: CommandId) -> Option<Command> {
         let command = self.outbox.finish(id)?;
         match command.addressee() {
             Addressee::Store => self.store.outdate(),
             Addressee::Engine => self.engine.outdate(),
-            // The engine's last report may describe a store connection that has closed since.
+            // Wait for a new report from the engine. Its last report may describe a store
+            // connection that has closed since.
             Addressee::Files if command == Command::Expose => self.engine.outdate(),
             Addressee::Files | Addressee::Donor | Addressee::Tunnel => {}
         }
         Some(command)
     }
 
-    /// Puts the engine on standby, so that it does not touch unproven data.
+    /// Puts the engine on standby, so that it neither reads nor writes data that has no proof.
     pub(crate) fn command_standby(&mut self) {
         let state = self.engine_state();
         if self.engine_process.is_up() && state.is_some_and(|state| state != EngineState::Standby) {
@@ -92,7 +96,7 @@ impl Context {
         false
     }
 
-    /// The engine's state, if it was observed after the last command to the engine.
+    /// The engine's run state, if a health check has seen it since the last command to the engine.
     pub(crate) fn engine_state(&self) -> Option<EngineState> {
         self.engine.fresh().map(|info| info.facts.state)
     }
@@ -111,7 +115,8 @@ impl Context {
         self.store.last()?.append_file.as_ref()
     }
 
-    /// The free bytes that a rewrite of the append-only file needs, if the volume has fewer.
+    /// How many free bytes a rewrite of the append-only file needs; `None` unless the volume has
+    /// fewer.
     pub(crate) fn lack_for_rewrite(&self) -> Option<u64> {
         let file = self.append_file().filter(|it| !it.is_rewriting)?;
         self.volume.lack_for_rewrite(file)
@@ -121,8 +126,8 @@ impl Context {
         self.engine.last()?.facts.order.as_ref()
     }
 
-    /// The log position that the store's files record, if this node's saved election state confirms
-    /// it.
+    /// The log position that is saved in the store's files, as far as the engine's saved Raft state
+    /// confirms that it belongs to this node's data.
     pub(crate) fn applied_position(&self) -> StoredPosition {
         if !self.desired.get().is_some_and(NodeDesired::keeps_position) {
             return StoredPosition::Absent;
@@ -133,8 +138,9 @@ impl Context {
         ) {
             (Some(StoredPosition::Absent), _) => StoredPosition::Absent,
             (Some(StoredPosition::Found(found)), Some(_)) => {
-                // Only a ring with `durability: Disk` keeps the recorded position correct in every
-                // role of the store.
+                // A position with a `claim` was written under `durability: Disk`. Trust it only
+                // while the ring still has that setting, because no other ring keeps the position
+                // correct in every role of the store.
                 let is_kept = match found.claim {
                     Some(_) => self.desired.recovers_from_disk(),
                     None => self.record.resumable,
@@ -153,13 +159,13 @@ impl Context {
         self.order_facts()?.home.as_ref()
     }
 
-    /// Whether the engine gets its writes from another datacenter.
+    /// Whether the engine gets its writes from another datacenter, which is the home.
     pub(crate) fn follows_home(&self) -> bool {
         self.home_facts().is_some_and(HomeFacts::follows)
     }
 
-    /// Whether the engine has not yet reported which datacenter is the home. That decides how the
-    /// node may get its data.
+    /// Whether the engine has yet to report which datacenter is the home. The node must know that
+    /// before it decides where to get its data.
     pub(crate) fn awaits_home_facts(&self) -> bool {
         self.desired.get().is_some_and(|it| it.log.home.is_some()) && self.home_facts().is_none()
     }

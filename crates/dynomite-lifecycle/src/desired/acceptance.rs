@@ -1,5 +1,6 @@
-//! Whether a node accepts a desired document. The update is a compare-and-set on the generation.
-//! The document must be for this pod and cluster, and must not be older than the current document.
+//! Decides whether a node accepts a *desired document*, the configuration that the operator sends
+//! to it. The update is a compare-and-set on the document's generation number. The document must be
+//! for this pod and cluster, and must not be older than the current document.
 
 use std::cmp::Ordering;
 
@@ -21,14 +22,16 @@ pub enum DesiredRefusal {
         expected: u64,
         given: u64,
     },
-    /// The document comes from an older version of the resource than the current document.
+    /// The new document was derived from an older version of the DynomiteCluster than the current
+    /// document.
     #[error("the node holds a document of cluster generation {held}, this one is of {given}")]
     ClusterGeneration { held: i64, given: i64 },
     #[error(
         "the node's ring was rescaled, and the document has no ring map: use an operator that can rescale rings"
     )]
     RingMap,
-    /// The document changes the node's identity, but the node's data belongs to its token.
+    /// The new document changes the node's token, rack or datacenter. That is refused, because the
+    /// node's data belongs to them.
     #[error("{what} is {held} and cannot change, but the document says {given}")]
     Identity {
         what: &'static str,
@@ -37,7 +40,8 @@ pub enum DesiredRefusal {
     },
 }
 
-/// Whether the pod `pod_uid`, whose current document is `held`, accepts the new document `given`.
+/// Whether the pod `pod_uid` accepts the new desired document `given` in place of its current
+/// document `held`.
 ///
 /// A `DynomiteCluster` that was recreated under its old name takes over the running pods. This
 /// works in one direction only: an operator that still sees the deleted resource cannot take the
@@ -45,7 +49,7 @@ pub enum DesiredRefusal {
 ///
 /// A document that a previous pod left on the volume counts as `held`, and generations continue
 /// from it. Any cluster may replace such a document, because a new ring adopts the volumes that it
-/// is given. The only exception is a predecessor of that document's cluster with the same name.
+/// is given. The only exception is an older cluster with the same name as the document's cluster.
 pub fn accept(
     pod_uid: &str,
     held: Option<&NodeDesired>,
@@ -92,8 +96,8 @@ pub fn accept(
     follows(expected, given)
 }
 
-/// Compares the creation times of two clusters, `given` against `held`, if both have the same name.
-/// A document without that time comes from an older operator and counts as the earliest.
+/// Compares the creation time of cluster `given` with that of `held`, if both have the same name. A
+/// cluster without a creation time counts as the earliest, because only an older operator omits it.
 fn order(held: &ClusterRef, given: &ClusterRef) -> Option<Ordering> {
     let name = |of: &ClusterRef| (of.namespace.clone(), of.name.clone());
     let known = held.created.is_some() || given.created.is_some();
@@ -110,7 +114,8 @@ fn follows(expected: u64, given: &NodeDesired) -> Result<(), DesiredRefusal> {
     })
 }
 
-/// A node's token, rack and datacenter never change while its cluster exists.
+/// Checks that the new document keeps the node's token, rack and datacenter. They never change
+/// while the cluster exists.
 fn same_identity(held: &NodeDesired, given: &NodeDesired) -> Result<(), DesiredRefusal> {
     let (was, is) = (&held.node, &given.node);
     let parts = [
@@ -290,7 +295,8 @@ mod tests {
                 assert_eq!(verdict(Some(&given), &late), "cluster");
             }
         }
-        // An older operator did not send the cluster's creation time.
+        // A cluster without a creation time, which an older operator did not send, counts as the
+        // earlier cluster.
         let untold = with(3, |held| held.cluster.created = None);
         let later = with(4, |given| given.cluster.uid = "c2".to_owned());
         assert_eq!(verdict(Some(&untold), &later), "taken");

@@ -1,4 +1,5 @@
-//! The desired state: the operator's last document, and what it means for this pod.
+//! Holds the node's desired state, which is the last configuration document from the operator, and
+//! answers questions about it.
 
 mod acceptance;
 
@@ -22,7 +23,7 @@ impl Desired {
         Self { pod_uid, document }
     }
 
-    /// Replaces the document, and returns the previous document.
+    /// Replaces the operator's desired document, and returns the previous one.
     pub(crate) fn replace(&mut self, document: Box<NodeDesired>) -> Option<Box<NodeDesired>> {
         self.document.replace(document)
     }
@@ -39,7 +40,8 @@ impl Desired {
         self.get().is_none_or(|it| it.store.kind.has(ability))
     }
 
-    /// Whether the ring is durable, and the store keeps its applied position in its files.
+    /// Whether the ring has `durability: Disk`, and the store saves its applied log position in its
+    /// files.
     pub(crate) fn recovers_from_disk(&self) -> bool {
         self.get()
             .is_some_and(|it| it.log.is_durable && it.keeps_position())
@@ -55,7 +57,8 @@ impl Desired {
         self.get().map_or_default(|it| it.health.clone())
     }
 
-    /// Whether another node has the same token, in this datacenter or in the home that it follows.
+    /// Whether another node has the same token, either in this datacenter or in the home
+    /// datacenter.
     pub(crate) fn has_replicas(&self) -> bool {
         self.has_remote_donors() || self.get().is_none() || self.replicas() > 0
     }
@@ -70,7 +73,7 @@ impl Desired {
         })
     }
 
-    /// The donors in the desired document, the best first.
+    /// The possible donors that the operator has listed, the best first.
     pub(crate) fn donors(&self) -> &[Donor] {
         self.get().map_or(&[], |desired| &desired.donors)
     }
@@ -89,15 +92,15 @@ impl Desired {
         u32::try_from(self.donors().len()).map_or(u32::MAX, |count| count.max(1))
     }
 
-    /// The operator's order to stop trusting this proof, if there is one.
+    /// The operator's instruction to stop trusting this proof, if it has sent one.
     pub(crate) fn distrust(&self, proof: &ProofRecord) -> Option<Distrust> {
         let distrust = self.get()?.distrust.as_ref()?;
         let meant = distrust.pod_uid == self.pod_uid && distrust.proof_since == proof.since;
         meant.then(|| distrust.clone())
     }
 
-    /// The operator's order to load a backup, if the node may carry it out now. The ring must be
-    /// held out of service or never have served, so that no client writes.
+    /// The operator's instruction to load a backup, if the node may carry it out now. No client may
+    /// write during a load, so the whole ring must be out of service, or must never have served.
     pub(crate) fn load_order(&self) -> Option<&RestoreOrder> {
         let desired = self.get()?;
         let order = desired.restore.as_ref()?;

@@ -1,4 +1,5 @@
-//! An engine that does not respond because it is computing, or waiting for CPU.
+//! Distinguishes a hung engine from an engine that does not respond because it is computing or
+//! waiting for CPU.
 //!
 //! A large request keeps the engines of all replicas busy, so it must not make them all unready.
 //! Restarting a CPU-starved engine gives it no more CPU, and costs a warm-up. So an endless loop is
@@ -17,7 +18,7 @@ const READY_GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// An engine that has used this much CPU time without responding counts as hung.
 const HUNG_CPU_TIME_THRESHOLD: Duration = Duration::from_secs(10);
 
-/// The engine's work since its last timely answer.
+/// Tracks how busy the engine has been since it last answered a health check in time.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BusyEngine {
     /// Whether the last check found the engine computing or waiting for CPU.
@@ -49,7 +50,8 @@ impl BusyEngine {
         }
     }
 
-    /// Whether the last check passes despite its timeout.
+    /// Whether the last health check counts as passed despite its timeout, because the engine is
+    /// merely busy.
     pub(super) fn is_excused(&self, now: Timestamp) -> bool {
         self.works
             && self

@@ -1,4 +1,5 @@
-//! Health checks: how often store and engine are checked, and what their answers mean.
+//! Decides how often the sidecar checks the health of the store and the engine, and records their
+//! answers.
 
 use std::time::Duration;
 
@@ -12,12 +13,13 @@ use crate::state::State;
 
 /// How soon store and engine should be checked again.
 pub(crate) fn check_interval(cx: &Context, state: &State, prover: &Prover) -> Duration {
-    /// The interval while each check can advance the state.
+    /// The interval while the node is starting, warming up or stopping, when each check may allow
+    /// its next step.
     const BUSY_INTERVAL: Duration = Duration::from_millis(50);
     /// The interval while the node waits for something outside the pod.
     const IDLE_INTERVAL: Duration = Duration::from_millis(200);
-    /// The interval while the engine buffers writes at the end of a copy, and clients wait for
-    /// them.
+    /// The interval at the end of a warm-up, while the engine buffers writes and their clients
+    /// wait.
     const CUT_INTERVAL: Duration = Duration::from_millis(10);
     match state {
         State::WarmUp(attempt) if attempt.is_cutting() => CUT_INTERVAL,
@@ -35,8 +37,8 @@ pub(crate) fn check_interval(cx: &Context, state: &State, prover: &Prover) -> Du
 }
 
 pub(crate) fn observe_store(cx: &mut Context, mut store: StoreInfo) {
-    // The engine's own keys (the version vector and the overlays of local writes) do not count as
-    // data.
+    // In a ring with a home datacenter, count a store without clients' keys as empty. The engine
+    // keeps bookkeeping keys of its own there, which are not data.
     let has_home = cx.desired.get().is_some_and(|it| it.log.home.is_some());
     store.empty |= has_home && store.facts.keys == 0;
     let settled = cx.outbox.is_settled(Addressee::Store);
@@ -53,8 +55,8 @@ pub(crate) fn observe_engine(
     let settled = cx.outbox.is_settled(Addressee::Engine);
     match refuse_open_engine(cx.desired.get(), observation) {
         EngineObservation::Facts(info) => match info.ping.clone() {
-            // The engine forwards `PING` to the store. So while the store runs a slow request, a
-            // failed `PING` is not the engine's fault.
+            // Ignore a failed `PING` while the store runs a slow request. The engine forwards
+            // `PING` to the store, so the failure is not the engine's fault.
             _ if slow_request.is_running() => cx.engine.saw(cx.now, *info, settled),
             PingAnswer::Slow if !is_excused => cx.engine.saw_slow_port(cx.now, *info, settled),
             PingAnswer::Refused { why } => {

@@ -1,4 +1,4 @@
-//! This node as a donor: whether a peer may copy it.
+//! Decides whether this node may act as a donor, so that a peer can copy it.
 
 use dynomite_api::Token;
 use dynomite_api::contract::HomeRole;
@@ -73,15 +73,16 @@ impl View<'_> {
             return Err(CopyRefusal::MissedWrites);
         }
         let order = cx.order_facts();
-        // A store that has lost the replication feed from its engine refuses replicas. The peer
-        // would notice that only when its copy times out.
+        // Refuse at once if the store has lost the replication stream from its own engine. Such a
+        // store refuses replicas, and the peer would notice that only when its copy times out.
         let is_cut_off = cx.store.last().is_some_and(|it| it.is_fed)
             && order.is_some_and(|it| it.position.is_none());
         if order.is_some_and(|it| it.needs_copy && (it.home.is_some() || is_cut_off)) {
             return Err(CopyRefusal::NeedsCopy);
         }
-        // A node learns only from the home datacenter that its fresh copy is too old. Without this
-        // check, nodes with such stale copies could copy each other for ever.
+        // Outside the home datacenter, refuse until this node has caught up with the home. Only the
+        // home can tell it that its own fresh copy is too old. Otherwise nodes with such stale
+        // copies could copy each other for ever.
         if cx.follows_home() && order.is_some_and(|it| !it.majority && !it.refuses_quorum) {
             return Err(CopyRefusal::BehindHome);
         }
@@ -89,7 +90,7 @@ impl View<'_> {
             .map_err(|(reason, message)| CopyRefusal::Unhealthy(reason, message))
     }
 
-    /// Whether a node of a linked datacenter may start to copy this node.
+    /// Whether a node of another datacenter may start to copy this node.
     pub(crate) fn may_be_copied_remotely(
         &self,
         now: Timestamp,
@@ -101,8 +102,8 @@ impl View<'_> {
         if cx.home_facts().is_none() || cx.follows_home() {
             return Err(CopyRefusal::NotHome);
         }
-        // Without a majority, this node's last entries may never commit. A copy that contains them
-        // could not follow the log.
+        // Require a majority, because this node's last log entries may otherwise never commit. A
+        // copy that contains such entries could not follow the log.
         let has_majority = cx.order_facts().is_some_and(|it| it.majority);
         (has_majority || has_handed_over(cx))
             .then_some(())
@@ -110,8 +111,8 @@ impl View<'_> {
     }
 }
 
-/// Whether the home datacenter is handing over, and has committed its last entry. It then reports
-/// no majority, but the new home may need a copy.
+/// Whether this datacenter is handing the role of home to another datacenter, and has committed its
+/// last log entry. Its nodes then report no majority, but the new home may still need to copy them.
 fn has_handed_over(cx: &Context) -> bool {
     let position = cx.order_facts().and_then(|it| it.position);
     cx.home_facts()

@@ -1,5 +1,5 @@
-//! Findings: the node's current problems, such as a volume that fills up, and the automatic fixes
-//! that it has tried.
+//! Tracks the node's *findings*, which are the current problems that it reports in the status, such
+//! as a volume that fills up. Also counts the automatic fixes that the node has tried for each.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,20 +18,21 @@ use crate::reason;
 use crate::time::elapsed;
 use crate::warm_up::WarmUp;
 
-/// How long peers may be disconnected before that is a finding. This allows for a normal restart of
-/// a peer.
+/// How long peers may be disconnected before the node reports that as a problem. This allows for a
+/// normal restart of a peer.
 const PEERS_LOST_THRESHOLD: Duration = Duration::from_secs(30);
-/// How long a resolved finding keeps its count of attempted fixes, in case it comes back.
+/// How long the node remembers how many fixes it has tried for a resolved problem, in case the
+/// problem comes back.
 const RESOLVED_FINDING_RETENTION: Duration = Duration::from_hours(1);
 
-/// How long the finding stays after the store has refused a write.
+/// How long the node keeps reporting that its store has refused a write for lack of memory.
 const REFUSAL_FINDING_TTL: Duration = Duration::from_mins(1);
 
-/// A problem that is observed right now.
+/// A problem that is observed right now. If it lasts, the node reports it as a finding.
 pub(crate) struct Symptom {
     pub(super) reason: &'static str,
     pub(super) message: String,
-    /// How long it must last before it is a finding.
+    /// How long the problem must last before the node reports it.
     pub(super) after: Duration,
     pub(super) restart: Option<Restart>,
 }
@@ -46,13 +47,13 @@ impl Symptom {
         }
     }
 
-    /// Makes the symptom a finding only once it has lasted this long.
+    /// Has the problem reported only once it has lasted this long.
     pub(super) fn after(self, after: Duration) -> Self {
         Self { after, ..self }
     }
 }
 
-/// The history of one symptom.
+/// The history of one problem: since when it exists, and how many automatic fixes were tried.
 #[derive(Clone, Debug)]
 struct TrackedFinding {
     message: String,
@@ -68,7 +69,7 @@ pub(crate) struct Findings {
     by_reason: BTreeMap<&'static str, TrackedFinding>,
     /// When the store last refused a write for lack of memory.
     refused_at: Option<Timestamp>,
-    /// When the symptoms were last checked.
+    /// When the node last checked for problems.
     looked_at: Timestamp,
 }
 
@@ -98,7 +99,8 @@ impl Findings {
         self.list(now).iter().any(|it| stuck.contains(&&*it.reason))
     }
 
-    /// Updates the findings, and tries the automatic fixes that are due.
+    /// Updates the list of problems from the current `symptoms`, and tries the automatic fixes that
+    /// are due.
     pub(crate) fn update(
         &mut self,
         cx: &mut Context,
@@ -118,7 +120,8 @@ impl Findings {
                 seen: cx.now,
                 gone: false,
             });
-            // The last check did not see this symptom, so it has come back.
+            // The last check did not see this symptom, so it has come back. Count its duration from
+            // now.
             if tracked.seen < self.looked_at {
                 tracked.since = cx.now;
             }
@@ -138,12 +141,12 @@ impl Findings {
         self.looked_at = cx.now;
     }
 
-    /// Notes whether the store has refused more writes. Call this before `store` replaces the last
-    /// observation.
+    /// Notes whether the store has refused more writes for lack of memory. Call this before `store`
+    /// replaces the last observation in `cx`.
     pub(crate) fn track_refusals(&mut self, cx: &Context, store: &StoreInfo) {
         let has_more = |last: &StoreInfo| last.refused_writes < store.refused_writes;
-        // The store's counter also includes `OOM` errors that a script returns itself. Without a
-        // memory limit, only those can occur.
+        // Ignore the counter of a store without a memory limit. Such a store counts only the `OOM`
+        // errors that scripts return themselves.
         if cx.store.last().is_some_and(has_more) && store.facts.max_memory_bytes > 0 {
             self.refused_at = Some(cx.now);
         }

@@ -1,9 +1,9 @@
-//! A watchdog with exponential backoff, for a store or engine that runs but does not answer.
+//! Restarts a store or engine that runs but does not answer.
 //!
-//! A hung process is restarted only when that loses nothing: a replica has agreed to be copied, or
-//! there is no data. Stalled shared storage hangs all replicas at once, and then any of them may be
-//! the last copy. The backoff between restarts doubles, and after the last restart an administrator
-//! has to investigate.
+//! The sidecar restarts a hung process only when that loses nothing: a replica has agreed to be
+//! copied, or there is no data. Stalled shared storage hangs all replicas at once, and then any of
+//! them may be the last copy. The backoff between restarts doubles, and after the last restart an
+//! administrator has to investigate.
 
 use std::time::Duration;
 
@@ -66,7 +66,8 @@ impl View<'_> {
         let (store, engine) = (ProcessName::Store, ProcessName::Engine);
         let mut symptoms = Vec::new();
         if cx.store_process.is_up() && cx.store.is_slow(&limits) {
-            // A store that loads a copy may just be busy. The copy has its own timeout.
+            // Do not restart a store that is loading a copy, because it may just be busy. The copy
+            // has its own timeout.
             symptoms.push(if self.state.loads_copy() {
                 let remedy = "it is loading a copy, and is given time for that";
                 hangs(store, reason::STORE_HANGS, remedy, None)
@@ -83,7 +84,8 @@ impl View<'_> {
         symptoms
     }
 
-    /// The symptom for a hung process. It includes a restart, if a restart can be made safe.
+    /// Describes a hung process as a problem to report. The result asks for a restart, unless that
+    /// could lose the only copy of the data.
     fn hung_process(
         &self,
         process: ProcessName,

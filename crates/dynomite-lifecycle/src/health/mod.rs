@@ -1,4 +1,5 @@
-//! The node's health: checks, readiness, findings, and the report made from them.
+//! Checks the node's health, decides its readiness, and builds its status report with its current
+//! problems (findings).
 
 mod busy_engine;
 mod checks;
@@ -33,8 +34,7 @@ pub(crate) use slow_request::SlowRequest;
 pub(crate) use volume::restart_failed_store;
 pub(crate) use wait_log::WaitLog;
 
-/// A read-only view of the lifecycle's components, because judging the node's health changes
-/// nothing.
+/// A read-only view of the lifecycle's components, from which the node's health is judged.
 pub(crate) struct View<'a> {
     pub cx: &'a Context,
     pub state: &'a State,

@@ -1,32 +1,32 @@
-//! The readiness probe: whether the node may get clients.
+//! Decides the result of the readiness probe, and so whether the node gets clients.
 //!
 //! [`View::check_ready`] decides at the end of every event, ticks included. The node is ready
 //! exactly when all of these conditions hold:
 //!
-//! 1. Its state is `Open`. So its proof is on disk, it is neither held nor shutting down, and a
-//!    `PING` has passed through its engine. See `proof/opening.rs`.
+//! 1. Its state is `Open`. So its proof is on disk, it is neither kept out of service nor shutting
+//!    down, and a `PING` has passed through its engine. See `proof/opening.rs`.
 //! 2. It is not leaving service to warm up again. A node whose data the operator distrusts stays
 //!    ready until a donor agrees to a copy. See `warm_up/renewal.rs`. But if the node has replicas,
 //!    its proof ends at once when the engine exits or changes its state by itself.
 //! 3. Store and engine run, and pass `Observed::health`: reachable at the last check, fewer than
 //!    `failure_threshold` timeouts in a row, and seen recently. A store that runs a slow request
-//!    passes, unless that request has proved endless and cannot be killed. An engine that does not
-//!    support the access control or the ring map that the ring needs counts as unreachable. A busy
-//!    engine passes for a while: see `busy_engine.rs`.
-//! 4. The engine was last seen NORMAL.
+//!    passes, unless that request has proved endless and cannot be killed. An engine counts as
+//!    unreachable if the ring needs access control or rescaling, and the engine does not support
+//!    that. A busy engine passes for a while: see `busy_engine.rs`.
+//! 4. The engine was last seen in its serving state, NORMAL.
 //! 5. The store is not loading, and reports no error other than `OOM`, `MISCONF` or an earlier `LOADING`.
-//! 6. The desired document says `serve`.
-//! 7. The engine has started with the ring's hash tag. While the desired settings cannot be
-//!    rendered, this is not checked.
-//! 8. The record on disk marks this pod's bootstrap grant (the permission to start empty) as used,
-//!    even if the pod never got that grant. Otherwise a late grant could let the node serve a store
-//!    that has lost its data.
+//! 6. The operator has set `serve` in the node's desired state.
+//! 7. The engine has started with the ring's hash tag. This is not checked while the desired
+//!    settings are invalid.
+//! 8. The node record on disk marks this pod's bootstrap grant (the permission to start empty) as
+//!    used, even if the pod never got that grant. Otherwise a late grant could let the node serve a
+//!    store that has lost its data.
 //! 9. It has not been *left out* for [`LEFT_OUT_THRESHOLD`]. A node is left out when the other replicas
 //!    send it no writes. It is also left out when it fails requests that other nodes can serve,
 //!    because it cannot reach a majority or some token.
 //! 10. If the node was ready before, a probe has seen it not ready since, or [`PROBE_WAIT_TIMEOUT`] has
-//!     passed. For example, a store restarts and warms up between two probes. Within that limit,
-//!     the node still fails the second probe.
+//!     passed. For example, if a store restarts and warms up between two probes, the node still
+//!     fails the second probe.
 //!
 //! Readiness requires neither a leader nor a majority. Otherwise a partition could empty the
 //! Service, although every node can still answer reads at `DC_ONE`.
@@ -47,14 +47,14 @@ use crate::time::elapsed;
 
 /// How long the node waits for a probe to see it not ready, before it becomes ready again anyway.
 const PROBE_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a node must be left out before it leaves the endpoints. The delay is needed because
-/// connections recover one by one after a partition.
+/// How long the other replicas must serve without this node before it reports not ready. The delay
+/// is needed because connections recover one by one after a partition.
 const LEFT_OUT_THRESHOLD: Duration = Duration::from_secs(2);
 
-/// Whether the node is ready, and whether a probe has seen its last "not ready".
+/// Tracks whether the node is ready, and whether a probe has seen that it was last not ready.
 ///
-/// Kubernetes probes at intervals. A node that was not ready only between two probes would keep its
-/// connections and its place in the endpoints, unnoticed.
+/// Kubernetes probes at intervals. It would not notice a node that was not ready only between two
+/// probes, and that node would keep its connections and its place in the endpoints.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Readiness {
     ready: bool,
@@ -101,8 +101,8 @@ impl Readiness {
 }
 
 impl View<'_> {
-    /// Checks the conditions at the top of this file. `Err` describes the first condition that
-    /// fails.
+    /// Checks the conditions for readiness, which are listed at the top of this file. `Err`
+    /// describes the first condition that fails.
     pub(crate) fn check_ready(&self, now: Timestamp) -> Result<(), Why> {
         let cx = self.cx;
         if let State::Held(_) = self.state {
@@ -144,7 +144,8 @@ impl View<'_> {
         Ok(())
     }
 
-    /// Checks conditions 1 and 3 to 5. A node that is held out of service but still in sync passes
+    /// Checks that the node is open, and that its store and engine are healthy (conditions 1 and 3
+    /// to 5 at the top of this file). A node that is kept out of service but still in sync passes
     /// too, because it may act as a donor.
     pub(super) fn check_healthy(&self, now: Timestamp) -> Result<(), Why> {
         let cx = self.cx;
@@ -172,8 +173,8 @@ impl View<'_> {
         if store.is_some_and(|info| info.facts.loading) {
             return Err((reason::STORE_LOADING, "the store is loading".to_owned()));
         }
-        // A store that cannot save can still be read and copied. If another replica accepts writes,
-        // `Renewal` moves the clients to that replica.
+        // A store that only fails to save passes, because it can still be read and copied. If
+        // another replica accepts writes, `Renewal` takes this node out of service instead.
         if let Some(store) = store.filter(|store| complains(store) && !only_reads(store)) {
             let complaint = store.facts.complaint.clone().unwrap_or_default();
             return Err((reason::STORE_COMPLAINS, complaint));
@@ -182,8 +183,8 @@ impl View<'_> {
     }
 }
 
-/// Why other nodes would serve this node's clients better. Each cause needs evidence that other
-/// replicas serve, so a problem that affects all nodes makes no node unready.
+/// Why the node should report not ready, so that its clients move to other nodes. Each cause needs
+/// evidence that other replicas serve. So a problem that affects all nodes makes no node unready.
 fn why_left_out(cx: &Context) -> Option<&'static str> {
     let facts = cx.engine.last()?.facts.order.as_ref()?;
     let desired = cx.desired.get()?;

@@ -1,4 +1,5 @@
-//! The state machine's part of the node report: the phase and its reason.
+//! Builds the lifecycle's part of the status report that the operator reads, above all the node's
+//! phase and the reason for it.
 
 use dynomite_api::contract::{
     Awaiting, EngineFacts, Finding, Grant, NodePhase, ProcessFacts, Proof, ProofKind, Remedy,
@@ -22,19 +23,19 @@ pub struct Outline {
     /// The reason for the phase, one word; empty when there is nothing to explain.
     pub reason: &'static str,
     pub message: String,
-    /// The input that the node needs from the operator.
+    /// What the node is waiting for from the operator, if anything.
     pub awaiting: Option<Awaiting>,
     pub proof: Proof,
     pub unproven: Option<Unproven>,
     pub warm_up: Option<WarmUpProgress>,
-    /// The store's facts, while it answers.
+    /// The store's last reported state; `None` while it does not answer.
     pub store: Option<StoreFacts>,
-    /// The engine's facts, while it answers.
+    /// The engine's last reported state; `None` while it is unreachable.
     pub engine: Option<EngineFacts>,
     pub store_process: ProcessFacts,
     pub engine_process: ProcessFacts,
-    /// The progress of loading a backup. It is reported even if the operator's current order is
-    /// only to stage the backup, because such an order does not undo a load.
+    /// The progress of loading a backup. It is reported even if the operator currently asks only
+    /// for the backup's download, because that does not undo an earlier load.
     pub restore: Option<dynomite_api::contract::RestoreReport>,
     pub findings: Vec<Finding>,
     pub remedies: Vec<Remedy>,
@@ -44,7 +45,7 @@ pub struct Outline {
 }
 
 impl View<'_> {
-    /// The node's state at `now`, for the report.
+    /// The node's state at `now`, for its status report.
     pub(crate) fn outline(&self, now: Timestamp, rescale: &Rescale) -> Outline {
         let cx = self.cx;
         let (phase, (reason, message), awaiting) = self.phase(now);
@@ -109,8 +110,8 @@ impl View<'_> {
             Err(why) if why.0 == reason::AWAITING_SERVE => {
                 (NodePhase::Held, why, Some(Awaiting::Serve))
             }
-            // The node's data stays proven, and it keeps serving its open connections as best it
-            // can.
+            // Report `Serving` although the node is not ready. Its data keeps its proof, and it
+            // serves its open connections as best it can.
             Err(why) if why.0 == reason::LEFT_OUT => (NodePhase::Serving, why, None),
             Err(why) if why.0 == reason::RECORDING => (NodePhase::Starting, why, None),
             Err(why) if why.0 == reason::WRITES_MISSED => (NodePhase::WarmingUp, why, None),
@@ -119,7 +120,7 @@ impl View<'_> {
         }
     }
 
-    /// A warning about a node that serves, if there is one.
+    /// The warning to report for a node that serves; empty if there is none.
     fn serving_why(&self) -> Why {
         let invalid = self.settings.invalid_why();
         if let Some(why) = invalid.or_else(|| self.renewal.why(self.search)) {
@@ -146,7 +147,8 @@ impl View<'_> {
                 return process.why_down();
             }
         }
-        // The engine is on standby while it continues its log, so it is expected to refuse `PING`.
+        // Do not report the engine as unresponsive while it resumes its log from the store's files.
+        // It is then on standby, and is expected to refuse `PING`.
         let hangs = cx.engine.is_slow(&cx.desired.health());
         if opening.is_continuation() && cx.desired.recovers_from_disk() && !hangs {
             let message = "the engine resumes from the store's files. A former leader first waits for \
@@ -258,7 +260,8 @@ impl View<'_> {
         (NodePhase::Starting, why, Some(Awaiting::DonorOrGrant))
     }
 
-    /// A hint about where the node's data may still be found, in case no donor is available.
+    /// Text for the status message that says where the store's unloadable files were moved; empty
+    /// if none were. An administrator may need them if no donor is available.
     fn set_aside_hint(&self) -> &'static str {
         if self.cx.record.set_aside {
             "; the files that the store could not load are kept in set-aside on the data volume, \
@@ -287,7 +290,7 @@ impl View<'_> {
 }
 
 /// Advice for an administrator when the node finds no donor. It never suggests accepting data loss,
-/// because only the operator sees all replicas, and knows whether waiting helps.
+/// because this node cannot know whether waiting helps. Only the operator sees all replicas.
 fn remedy(no_donors: bool) -> &'static str {
     if no_donors {
         "; no node of the same token can be copied: bring one back"

@@ -1,4 +1,4 @@
-//! When a shortage of CPU or memory becomes a finding.
+//! Decides when the node reports a shortage of CPU or memory as a problem (a finding).
 //!
 //! Every process on a busy machine waits for CPU now and then. So a ready node reports only a
 //! severe and lasting shortage. The messages contain no measurements, because each changed number
@@ -21,11 +21,11 @@ use crate::time::elapsed;
 const UNREADY_SHORTAGE_THRESHOLD: Duration = Duration::from_secs(10);
 /// How long a shortage must last before a ready node reports it.
 const READY_SHORTAGE_THRESHOLD: Duration = Duration::from_secs(30);
-/// A shortage is over after this long without a report. This allows for the gaps between the
-/// reports of a CPU-starved pod.
+/// A shortage counts as over when it has not been measured for this long. This allows for the gaps
+/// between the measurements of a CPU-starved pod.
 const SHORTAGE_TTL: Duration = Duration::from_secs(15);
 
-/// The first and the last report of a shortage.
+/// When a shortage was first and last measured.
 #[derive(Clone, Copy, Debug)]
 struct Period {
     first: Timestamp,
@@ -56,7 +56,7 @@ impl Shortages {
 }
 
 impl View<'_> {
-    /// At most one symptom for CPU, and one for memory.
+    /// The shortages to report as problems, at most one for CPU and one for memory.
     pub(super) fn shortage_symptoms(&self) -> Vec<Symptom> {
         let mut symptoms = Vec::new();
         for (&(shortage, container), period) in &self.shortages.periods {

@@ -1,4 +1,5 @@
-//! A store that works on a slow request is healthy, unless the request is an endless script.
+//! Treats a store that works on a slow request as healthy, and ends the request if it is an endless
+//! script.
 //!
 //! All replicas may run the same slow request at the same time. If that made them unready, a single
 //! request would empty the Service.
@@ -25,12 +26,12 @@ use crate::reason;
 use crate::state::State;
 use crate::time::elapsed;
 
-/// How long a store may work without answering before that is a finding.
+/// How long a store may work without answering before the node reports that as a problem.
 const SLOW_REQUEST_THRESHOLD: Duration = Duration::from_secs(10);
 
 const SCRIPT_TIMEOUT_SECONDS: u64 = ENDLESS_SCRIPT_THRESHOLD.as_secs();
 
-/// The request that occupies the store.
+/// Tracks a slow request that keeps the store from answering health checks.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SlowRequest {
     /// Whether the last check found the store running a request.
@@ -59,7 +60,8 @@ impl SlowRequest {
         }
     }
 
-    /// Handles a failed kill. Unless the error is `UNKILLABLE`, the next check retries the kill.
+    /// Handles a failed attempt to kill a script. Unless the error is `UNKILLABLE`, the next health
+    /// check tries again.
     pub(crate) fn kill_failed(&mut self, why: &str) {
         self.is_unkillable = self.busy_since.is_some() && why.starts_with("UNKILLABLE");
     }
@@ -74,7 +76,8 @@ impl SlowRequest {
             return cx.store.saw_unreachable(why.to_owned());
         }
         if state.loads_copy() {
-            // A copy has its own timeouts for an unresponsive store.
+            // Count the check as a timeout while the store loads a copy, because a copy has its own
+            // time limits for an unresponsive store.
             cx.store.was_slow();
         } else {
             cx.store.saw_working(cx.now);
@@ -110,7 +113,8 @@ impl SlowRequest {
                 why_unkillable(cx, usual)
             );
             cx.outbox.remedied(cx.now, reason::ENDLESS_SCRIPT, message);
-            // A store ignores SIGTERM while a script runs.
+            // Kill the store without a grace period, because it ignores SIGTERM while a script
+            // runs.
             cx.stop(ProcessName::Store, Duration::ZERO);
         }
     }
@@ -145,7 +149,8 @@ fn why_unkillable(cx: &Context, usual: &'static str) -> &'static str {
     }
 }
 
-/// Whether the node has no replicas, and its append-only file has all writes before the script.
+/// Whether the node has no replicas, and its append-only file has all writes from before the
+/// running script. A restart then loses only the script's writes.
 fn is_alone_with_log(cx: &Context) -> bool {
     let started = cx.record.store.as_ref();
     let logs = started.is_some_and(|it| it.settings.persistence == Persistence::Aof);

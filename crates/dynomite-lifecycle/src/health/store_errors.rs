@@ -1,4 +1,4 @@
-//! The meaning of a store's error: full memory, a failed save, or a broken store.
+//! Turns a store's errors into problems to report: full memory, a failed save, or a broken store.
 
 use std::time::Duration;
 
@@ -7,14 +7,14 @@ use dynomite_api::contract::StoreFacts;
 use super::findings::Symptom;
 use crate::reason;
 
-/// How long a store may load its files before that is a finding.
+/// How long a store may load its files before the node reports that as a problem.
 const SLOW_LOADING_THRESHOLD: Duration = Duration::from_mins(10);
 
 const MORE_MEMORY: &str =
     "give it more memory, let keys expire, or set maxmemory-policy to evict keys";
 
-/// The symptom for recently refused writes: a store refuses large writes before its memory is
-/// completely full. `None` if the memory limit has since been removed.
+/// The problem to report when the store has recently refused writes. A store refuses large writes
+/// even before its memory is completely full. `None` if the memory limit has since been removed.
 pub(super) fn refusal(facts: &StoreFacts) -> Option<Symptom> {
     let used = facts.used_memory_bytes.saturating_mul(100);
     let used = used.checked_div(facts.max_memory_bytes)?;

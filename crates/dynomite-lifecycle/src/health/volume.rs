@@ -1,4 +1,4 @@
-//! The findings about the data volume, and about the store's files on it.
+//! Reports problems (findings) of the data volume, and of the store's files on it.
 //!
 //! # The path of a full volume
 //!
@@ -59,8 +59,8 @@ use crate::event::ProcessName;
 use crate::reason;
 use crate::volume::mebibytes;
 
-/// How long writes must fail before that is a finding. This leaves time to retry a single failed
-/// write.
+/// How long writes to the volume must fail before the node reports that as a problem. This leaves
+/// time to retry a single failed write.
 const WRITE_FAILURE_THRESHOLD: Duration = Duration::from_secs(2);
 
 /// Restarts a store that refuses all writes after a disk error. Only a restart lets it write again
@@ -77,8 +77,8 @@ pub(crate) fn restart_failed_store(cx: &mut Context) {
 
 impl View<'_> {
     pub(super) fn volume_symptoms(&self) -> Vec<Symptom> {
-        // A node without persistence would measure its machine's disk, to which its store writes
-        // nothing.
+        // Report nothing for a node without persistence. It would measure its machine's disk, to
+        // which its store writes nothing.
         let desired = self.cx.desired.get();
         if desired.is_none_or(|it| it.store.persistence == Persistence::None) {
             return Vec::new();

@@ -1,5 +1,5 @@
-//! Logs that a node is waiting for the operator. While the operator is down, no status shows that
-//! wait.
+//! Logs that a node is waiting for the operator. While the operator is down, nothing updates the
+//! status, so only the log shows why the node does not serve.
 
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ use crate::effect::Why;
 use crate::state::State;
 use crate::time::after;
 
-/// The wait before the first log line. A running operator responds sooner than this.
+/// How long the node waits for the operator before it first logs that. A running operator responds
+/// sooner than this.
 const FIRST_LOG_DELAY: Duration = Duration::from_secs(5);
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
 

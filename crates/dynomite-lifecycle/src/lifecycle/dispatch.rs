@@ -66,7 +66,8 @@ impl Lifecycle {
             Event::NotReadySeen => self.readiness.handle_failed_probe(),
             Event::Terminate => self.shut_down(true),
 
-            // Answers to commands that a component tracks itself, outside the outbox.
+            // Answers to commands that a component has issued in parallel to the outbox's single
+            // command in flight, and tracks itself.
             Event::Done(id) if self.rescale.awaits(id) => self.rescale.handle_saved(),
             Event::Failed(id, why) if self.rescale.awaits(id) => {
                 self.rescale.handle_not_saved(cx, &why);
@@ -88,7 +89,8 @@ impl Lifecycle {
                 return self.pass_to_warm_up(|_, _| Outcome::Fail(reason::DONOR_UNAVAILABLE, why));
             }
 
-            // Answers to the command in flight. An answer to an abandoned command is ignored.
+            // Answers to the outbox's single command in flight. An answer is ignored if the node
+            // has stopped waiting for it.
             Event::Done(id) => return self.handle_done(id),
             Event::Failed(id, why) => return self.handle_failure(id, why),
             Event::Donor(id, donor) => {
@@ -173,8 +175,8 @@ impl Lifecycle {
                 format!("the store has not begun to rewrite its files: {why}"),
             ),
             (Command::SaveStore, _) => self.rescale.snapshot_refused(),
-            // A failed command to change the engine's state does not abort a load. The command is
-            // retried.
+            // A failed command aborts the load of a backup. The exception is a change of the
+            // engine's state, which is retried.
             (command, State::Loading(load)) if !matches!(command, Command::EngineState(_)) => {
                 return Some(self.restore.handle_failure(cx, load, &why));
             }
@@ -194,7 +196,8 @@ impl Lifecycle {
                 return Some(Next::Unproven(reason::STORE_UNRESPONSIVE, message));
             }
             (Command::Expose, _) => cx.outbox.withdraw(),
-            // The writes that the engine has buffered during the cut may be incomplete.
+            // Drop the proof, because the engine may have lost some of the writes that it buffered
+            // at the end of the warm-up.
             (Command::CommitCapture(_), State::Opening(_) | State::WarmUp(_)) => {
                 let message = format!("the engine could not take over from the donor: {why}");
                 return Some(Next::Unproven(reason::CAPTURE_LOST, message));
@@ -205,7 +208,8 @@ impl Lifecycle {
             (Command::StoreSetting { name, .. }, _) => {
                 self.settings.handle_unanswered(cx, &name, &why);
             }
-            // These commands are repeated until the engine has the wanted value.
+            // Only log these failures, because the commands are repeated until the engine has the
+            // wanted value.
             (
                 Command::EngineState(_)
                 | Command::Consistency(_)
@@ -269,7 +273,8 @@ impl Lifecycle {
                 let incarnation = cx.store_process.incarnation()?.to_owned();
                 let known = cx.record.store.as_ref();
                 if known.is_none_or(|it| it.incarnation != incarnation) {
-                    // The exit of the previous store may have gone unnoticed.
+                    // This is a new store process. Handle the exit of the previous one first,
+                    // because it may have gone unnoticed.
                     let next = self.handle_store_exit();
                     self.apply(next);
                     self.settings.handle_store_start(&mut self.cx, incarnation);
@@ -310,8 +315,8 @@ impl Lifecycle {
         self.settings.handle_engine_exit();
         match &self.state {
             State::Opening(_) | State::Open(_) if !cx.desired.has_replicas() => {
-                // Without replicas, no other node can have accepted a write, so the node has missed
-                // nothing.
+                // Keep the proof. Without replicas, no other node can have accepted a write, so the
+                // node has missed nothing.
                 cx.outbox.withdraw();
                 cx.outbox.abandon();
                 let proof = self.state.proof()?.clone();
@@ -324,7 +329,8 @@ impl Lifecycle {
                 return Some(Next::Unproven(reason::ENGINE_ENDED, message));
             }
             State::WarmUp(_) => return self.pass_to_warm_up(|it, _| it.handle_engine_exit()),
-            // During a load, the writes that the engine had received no longer matter.
+            // Only cut the engine off from the store. While a backup is loaded, the writes that the
+            // engine had received no longer matter.
             State::Unproven | State::Loading(_) | State::Draining(_) => cx.outbox.withdraw(),
         }
         None

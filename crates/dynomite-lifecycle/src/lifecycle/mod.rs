@@ -1,5 +1,5 @@
-//! A level-triggered reconciler. It owns the lifecycle's components, and sets the order in which
-//! they get an event.
+//! Runs the node's lifecycle as a level-triggered reconciler. It owns the lifecycle's components,
+//! and sets the order in which they get an event.
 
 mod dispatch;
 mod transitions;
@@ -35,7 +35,7 @@ use crate::store_files::StoreFiles;
 use crate::volume::DataVolume;
 use crate::warm_up::{Renewal, WarmUp, WarmUps, track_resumable};
 
-/// The most state changes in one call. More would mean a loop.
+/// The most state changes that one event may cause. More would indicate an endless loop.
 const STEPS_LIMIT: usize = 16;
 
 #[derive(Clone, Debug)]
@@ -113,8 +113,8 @@ impl Lifecycle {
             self.apply(next);
         }
         self.rescale.save_map(&mut self.cx);
-        // Only one command can be in flight. State transitions run before the upkeep, so that their
-        // commands have priority.
+        // Run the state transitions before `upkeep`, so that their commands have priority. Only one
+        // command can be in flight.
         for _ in 0..STEPS_LIMIT {
             let next = self.step();
             if !self.apply(next) {
@@ -123,16 +123,18 @@ impl Lifecycle {
         }
         self.upkeep();
         self.supervise();
-        // Every component that needs a donor has polled the search by now.
+        // End an unneeded donor search only now, after every component has had the chance to poll
+        // it.
         self.search.end_event();
-        // Readiness comes last, so it sees a process that this event has stopped.
+        // Decide readiness last, so that it reflects any process that this event has stopped.
         self.readiness.track_left_out(&self.cx);
         let result = self.view().check_ready(now);
         self.readiness.update(&mut self.cx, result);
         self.cx.outbox.take_effects()
     }
 
-    /// The work that does not change the node's state: automatic fixes, findings, and the record.
+    /// Does the work that does not change the node's state. It applies automatic fixes, tracks
+    /// problems, and updates the node record on disk.
     fn upkeep(&mut self) {
         let (cx, state, search) = (&mut self.cx, &self.state, &mut self.search);
         self.slow_request.end_unkillable(cx, state, search);
@@ -140,8 +142,8 @@ impl Lifecycle {
         if let State::Open(proof) = state {
             self.rescale.save_copy(cx, proof);
         }
-        // Rewrite only proven data. A rewrite clears the flaw of the files, which would hide that
-        // unproven data may be missing writes.
+        // Rewrite the store's files only if the data has a proof. A rewrite clears the mark that
+        // the files were damaged, which would hide that unproven data may be missing writes.
         if state.is_open() || state.is_held_in_sync() {
             self.files.rewrite(cx);
         }
@@ -182,8 +184,9 @@ impl Lifecycle {
             return keep_down(cx, ProcessName::Engine);
         }
         for start in cx.engine_process.keep_up(cx.now) {
-            // Netflix's engine starts in NORMAL. It must not reach the store while it is unknown
-            // which writes the node has missed.
+            // Hide the store's socket before the engine starts, because Netflix's engine serves at
+            // once. It must not reach the store while it is unknown which writes the node has
+            // missed.
             cx.outbox.withdraw();
             cx.outbox.push(start);
         }
@@ -213,7 +216,7 @@ impl Lifecycle {
         self.readiness.is_ready()
     }
 
-    /// The node's state at `now`, for the report.
+    /// The node's state at `now`, for its status report.
     pub fn outline(&self, now: Timestamp) -> Outline {
         self.view().outline(now, &self.rescale)
     }
@@ -231,9 +234,10 @@ impl Lifecycle {
         check_interval(&self.cx, &self.state, &self.prover)
     }
 
-    /// Whether a health check sends `PING` through the engine's client port. The engine would
-    /// refuse it before the state `Opening`, and while the node leaves its reads to other racks.
-    /// During a drain, the `PING` would count as a client request.
+    /// Whether a health check sends `PING` through the engine's client port. It does not before the
+    /// state `Opening`, or while the node is leaving service to warm up again, because the engine
+    /// would refuse the `PING`. Nor does it during a shutdown, where the `PING` would count as a
+    /// client request.
     pub fn asks_client_port(&self) -> bool {
         matches!(self.state, State::Opening(_) | State::Open(_)) && !self.renewal.is_leaving()
     }
@@ -243,13 +247,14 @@ impl Lifecycle {
         self.settings.is_rendered()
     }
 
-    /// The settings for the store's configuration file. A rejected setting keeps its earlier value,
-    /// or is left out.
+    /// The settings to write to the store's configuration file. A setting that the store has
+    /// rejected keeps its earlier value, or is left out.
     pub fn startable(&self, settings: &StoreSettings) -> StoreSettings {
         self.settings.startable(&self.cx, settings)
     }
 
-    /// The settings that take effect only when a process starts again.
+    /// The names of the changed settings that take effect only when the store or the engine
+    /// restarts.
     pub fn restart_required(&self) -> Vec<String> {
         self.settings.restart_required(&self.cx)
     }
@@ -260,7 +265,7 @@ impl Lifecycle {
         self.cx.record.outlived
     }
 
-    /// The donor that the tunnel may connect to.
+    /// The donor to which the sidecar's replication proxy (the tunnel) may connect now.
     pub fn donor(&self) -> Option<&Donor> {
         let copied = self.state.warm_up().map(WarmUp::donor);
         copied.or_else(|| self.search.donor(&self.cx))
@@ -281,8 +286,8 @@ impl Lifecycle {
         self.view().may_be_copied_remotely(now, token)
     }
 
-    /// Whether a peer may continue a running copy of this node. A failed health check loses no
-    /// write, so it does not abort the copy. The loss of the proof does.
+    /// Whether a peer may continue a running copy of this node. The copy is aborted if this node
+    /// loses its proof. A failed health check does not abort it, because that loses no write.
     pub fn donates(&self) -> bool {
         self.state.is_open() || self.state.is_held_in_sync()
     }
@@ -292,14 +297,15 @@ impl Lifecycle {
         matches!(self.state, State::Draining(_))
     }
 
-    /// The ring map that is on disk, for the engine and the report.
+    /// The ring map (the assignment of keys to tokens) that is saved on disk. The engine and the
+    /// status report get only this version.
     pub fn rescale(&self) -> Option<&DesiredRescale> {
         self.rescale.saved()
     }
 
-    /// Whether the engine may be given its seeds. In a rescaled ring, that is only after the node
-    /// has saved its first ring map. Without a map, the engine would assign a hash range to each
-    /// new token among its seeds.
+    /// Whether the engine may be given its seeds (its peers' addresses and tokens). In a rescaled
+    /// ring, the node must first have saved a ring map, which assigns keys to tokens. Without a
+    /// map, the engine would assign a hash range to each new token among its seeds.
     pub fn may_serve_seeds(&self) -> bool {
         self.rescale().is_some() || self.desired().is_some_and(|it| it.rescale.is_none())
     }

@@ -1,4 +1,4 @@
-//! The state machine's transitions. Only this file replaces the node's state.
+//! Implements the state machine's transitions. Only this file replaces the node's state.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::state::State;
 use crate::warm_up::{WarmUp, check_resumable};
 
 impl Lifecycle {
-    /// Lets the component of the current state take one step.
+    /// Lets the component that is active in the node's current state take one step.
     pub(super) fn step(&mut self) -> Option<Next> {
         let cx = &mut self.cx;
         if let Some(proof) = self.state.proof() {
@@ -51,8 +51,8 @@ impl Lifecycle {
         }
     }
 
-    /// Looks for a way to prove the data, in this order: the proof on disk, a restore, a grant, a
-    /// donor.
+    /// Looks for a way to get a proof. It tries, in this order, the proof on disk, a restore, the
+    /// operator's permission to serve without a copy (a grant), and a donor.
     fn seek_proof(&mut self) -> Option<Next> {
         let cx = &mut self.cx;
         cx.desired.get()?;
@@ -86,22 +86,23 @@ impl Lifecycle {
         }
         cx.command_standby();
         if cx.store.is_slow(&cx.desired.health()) {
-            // A store that does not answer cannot be told to copy a donor.
+            // Wait, because a store that does not answer cannot be told to copy a donor.
             return None;
         }
         let attempt = self.warm_ups.begin(cx, &self.prover)?;
         Some(self.enter(State::WarmUp(Box::new(attempt))))
     }
 
-    /// Checks each reason why an open node must leave service. If there is none, applies its
-    /// settings.
+    /// Checks each reason why a serving node must leave service. If there is none, applies any
+    /// changed settings.
     fn stay_open(&mut self) -> Option<Next> {
         let (cx, renewal, proof) = (&mut self.cx, &mut self.renewal, self.state.proof()?);
         if let Some((reason, message)) = breach(cx, proof) {
             return Some(Next::Unproven(reason, message));
         }
-        // A node that has lost its store normally waits for a donor first. But in a ring that does
-        // not serve yet, no donor would agree.
+        // If the engine has lost track of its store, the node normally keeps its proof until a
+        // donor agrees to a copy. Drop it at once in a ring that does not serve yet, because no
+        // donor would agree there.
         let awaits_start = cx.desired.get().is_some_and(|it| !it.serve);
         if durability::must_return_to_files(cx) || awaits_start && cx.has_engine_lost_store() {
             let message = "the engine has lost its connection to the store";
@@ -172,9 +173,9 @@ impl Lifecycle {
     pub(super) fn shut_down(&mut self, exit: bool) {
         if !self.state.is_draining() {
             self.renewal.cancel();
-            // A running sidecar fences the store as soon as it is unproven. So an unproven,
-            // unfenced store means that the sidecar has just restarted, and the engine may be
-            // serving.
+            // A running sidecar cuts the engine off from the store as soon as the proof is lost. If
+            // the engine can still reach an unproven store, the sidecar must have just restarted.
+            // So assume that the engine is serving.
             let is_unfenced = matches!(self.state, State::Unproven) && self.cx.outbox.is_exposed();
             let serves = self.state.is_open() || is_unfenced;
             let drain = Drain::begin(&mut self.cx, self.state.numbered_proof(), serves);

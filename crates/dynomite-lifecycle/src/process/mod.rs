@@ -1,4 +1,5 @@
-//! The store and the engine as processes: whether they run, and what they last answered.
+//! Tracks the store and the engine as processes: whether they run, and what they last answered to a
+//! health check.
 
 mod observed;
 mod progress;

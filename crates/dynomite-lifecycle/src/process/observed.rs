@@ -1,7 +1,9 @@
-//! A failure detector with timeouts: when failed or stale health checks count against a process.
+//! Records the health checks of a process, and decides when failed or stale checks make it
+//! unhealthy.
 //!
-//! A decision that depends on a command needs a *fresh* observation. For example, a check that
-//! overlaps the command `EngineState(Standby)` may still show NORMAL.
+//! A decision that depends on a command needs a *fresh* observation, which is one from after the
+//! command. For example, a check that overlaps the command `EngineState(Standby)` may still show
+//! the engine's earlier state.
 
 use std::time::Duration;
 
@@ -11,7 +13,7 @@ use jiff::Timestamp;
 use crate::event::StoreInfo;
 use crate::time::elapsed;
 
-/// Extra age that an observation may have because of scheduling delays.
+/// How much older than expected the last health check may be, to allow for scheduling delays.
 const AGE_MARGIN: Duration = Duration::from_secs(2);
 
 /// The last successful observation of a process, and the results of the checks since then.
@@ -19,7 +21,7 @@ const AGE_MARGIN: Duration = Duration::from_secs(2);
 pub(crate) struct Observed<T> {
     last: Option<T>,
     at: Timestamp,
-    /// Checks in a row that timed out.
+    /// How many checks in a row have timed out.
     slow: u32,
     /// Why the process was unreachable at the last check, if it was.
     down: Option<String>,
@@ -48,7 +50,7 @@ impl<T> Observed<T> {
         self.fresh = settled;
     }
 
-    /// The process answered, but one of its ports timed out.
+    /// Records that the process answered, but that one of its ports timed out.
     pub(crate) fn saw_slow_port(&mut self, now: Timestamp, info: T, settled: bool) {
         let slow = self.slow.saturating_add(1);
         self.saw(now, info, settled);
@@ -67,7 +69,7 @@ impl<T> Observed<T> {
         self.slow = self.slow.saturating_add(1);
     }
 
-    /// The process answers, but not at its client port.
+    /// Records that the process answers, but not at its client port.
     pub(crate) fn port_is_closed(&mut self, why: String) {
         self.down = Some(why);
     }
@@ -77,12 +79,12 @@ impl<T> Observed<T> {
         self.fresh = false;
     }
 
-    /// A command has changed the process, so the last observation is no longer fresh.
+    /// Marks the last observation as outdated, because a command has changed the process since.
     pub(crate) fn outdate(&mut self) {
         self.fresh = false;
     }
 
-    /// The process has restarted, so no observation counts.
+    /// Discards all observations, because the process has restarted.
     pub(crate) fn forget(&mut self) {
         *self = Self::new();
     }
@@ -110,8 +112,9 @@ impl<T> Observed<T> {
         self.down.is_none() && self.slow >= limits.failure_threshold.max(1)
     }
 
-    /// `Err` says what is wrong with the process. An observation expires after `failure_threshold`
-    /// rounds of checks: by default after 2 × (0.5 s + 1 s), plus [`AGE_MARGIN`].
+    /// Checks whether the process counts as healthy. `Err` says what is wrong. An observation
+    /// expires after `failure_threshold` rounds of checks, which is 2 × (0.5 s + 1 s) by default,
+    /// plus [`AGE_MARGIN`].
     pub(crate) fn health(&self, now: Timestamp, limits: &HealthSettings) -> Result<(), String> {
         if let Some(why) = &self.down {
             return Err(why.clone());
@@ -139,8 +142,8 @@ impl<T> Observed<T> {
     }
 }
 
-/// Whether the store reports that it cannot work. Full memory does not count: the replicas are just
-/// as full, so only an administrator can help.
+/// Whether the store reports an error that shows that it cannot work. Full memory does not count,
+/// because the replicas are just as full, and only an administrator can help.
 pub(crate) fn complains(store: &StoreInfo) -> bool {
     let text = store.facts.complaint.as_deref().unwrap_or_default();
     !text.is_empty() && !text.starts_with("OOM") && !text.starts_with("LOADING")

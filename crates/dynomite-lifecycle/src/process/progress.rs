@@ -1,4 +1,4 @@
-//! A watchdog for a store that loads a copy or a backup.
+//! Tracks whether a store that loads a copy or a backup is making progress.
 
 use jiff::Timestamp;
 

@@ -1,4 +1,6 @@
-//! A process supervisor with exponential backoff. The first restart comes at once.
+//! Supervises the store or the engine, and restarts it with exponential backoff. The first restart
+//! comes at once. The process is started and stopped by its *launcher*, the parent process in its
+//! container.
 //!
 //! ```text
 //!                 LauncherUp{running}
@@ -27,11 +29,12 @@ use crate::time::{after, elapsed};
 /// The backoff before the second restart in a row. The first restart is immediate.
 const FIRST_RESTART_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_RESTART_BACKOFF: Duration = Duration::from_secs(10);
-/// A process that ran this long has recovered: its next restart comes at once.
+/// A process that has run for this long counts as recovered, so its next restart needs no backoff.
 const HEALTHY_UPTIME_THRESHOLD: Duration = Duration::from_mins(1);
-/// A launcher that has not confirmed a start after this time is asked again.
+/// If the launcher (the parent process) has not confirmed a start after this time, the sidecar asks
+/// again.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time on top of the grace period before a stop is requested again.
+/// How long after the end of the grace period the sidecar asks again for a process to be stopped.
 const STOP_MARGIN: Duration = Duration::from_secs(5);
 
 /// This many exits in a row count as a crash loop.
@@ -56,12 +59,12 @@ enum ProcessState {
     },
 }
 
-/// One process of the node and its launcher.
+/// The state of the store or the engine, as its launcher (its parent process) reports it.
 #[derive(Clone, Debug)]
 pub(crate) struct Process {
     name: ProcessName,
     state: ProcessState,
-    /// Exits in a row without a healthy minute between them.
+    /// How many times in a row the process has exited without a minute of uptime in between.
     ends: u32,
     starts: u64,
     last_exit: String,
@@ -74,19 +77,20 @@ pub(crate) struct Process {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LastRun {
     NoExitSeen,
-    /// The process was ordered to stop, and has exited without an error.
+    /// The sidecar told the process to stop, and it has exited without an error.
     StoppedCleanly,
     /// The process has exited in another way, or no process has started yet.
     Other,
 }
 
-/// The meaning of a launcher's event for the node.
+/// What has happened to the store or the engine, according to a message from its launcher (its
+/// parent process).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProcessChange {
     Nothing,
-    /// The process runs, as [`Process::incarnation`].
+    /// The process has started. [`Process::incarnation`] identifies this run of it.
     Started,
-    /// The process has exited, or a launcher has connected without it.
+    /// The process has exited, or its launcher has connected and reported that it is not running.
     Ended,
     /// The container got SIGTERM.
     Terminating,
@@ -113,7 +117,9 @@ impl Process {
                     ProcessChange::Nothing
                 } else {
                     if self.last_run == LastRun::NoExitSeen {
-                        // With cgroup v2, the kernel kills the launcher together with its process.
+                        // The container has restarted without reporting an exit. Suspect an OOM
+                        // kill, because with cgroup v2 the kernel kills all processes of the
+                        // container together.
                         self.note_exit(format!("killed with its container; {MEMORY_SUSPECTED}"));
                     }
                     self.state = ProcessState::Down { restart_at: now };
@@ -172,12 +178,12 @@ impl Process {
         let part = self.name.name();
         self.note_exit(how);
         if !matches!(self.state, ProcessState::Stopping { .. }) {
-            // The launcher forwards only a few words of the process's log, because a log may quote
-            // users' data. So point to the log itself.
+            // Point to the container's log. The exit description has only a few words from that
+            // log, because a log may quote users' data.
             self.last_exit.extend(["; see the log of container ", part]);
         }
         let restart_at = match &self.state {
-            // An ordered stop is no failure.
+            // Restart without a backoff, because the sidecar itself has stopped the process.
             ProcessState::Stopping { .. } => now,
             ProcessState::Up { since, .. } if elapsed(now, *since) >= HEALTHY_UPTIME_THRESHOLD => {
                 self.ends = 1;
@@ -207,7 +213,7 @@ impl Process {
         vec![NodeEffect::Start(self.name)]
     }
 
-    /// The effects that stop the process; `None` once it has exited.
+    /// Returns the actions that stop the process; `None` once it has exited.
     pub(crate) fn bring_down(
         &mut self,
         now: Timestamp,
@@ -249,7 +255,8 @@ impl Process {
         self.incarnation().is_some()
     }
 
-    /// Whether the launcher has reported the state of the process.
+    /// Whether the state of the process is known, because its launcher (its parent process) is
+    /// connected.
     pub(crate) fn is_known(&self) -> bool {
         self.state != ProcessState::NoLauncher
     }
@@ -259,7 +266,7 @@ impl Process {
         matches!(self.state, ProcessState::Down { .. })
     }
 
-    /// Whether the event `Started` is expected.
+    /// Whether the sidecar is waiting for the event `Started`.
     pub(crate) fn is_starting(&self) -> bool {
         matches!(self.state, ProcessState::Starting { .. })
     }
@@ -268,13 +275,13 @@ impl Process {
         self.ends >= CRASHING
     }
 
-    /// Whether the launcher has reported a successful exit after the order to stop.
+    /// Whether the process has exited successfully after the sidecar told it to stop.
     pub(crate) fn has_stopped_cleanly(&self) -> bool {
         self.last_run == LastRun::StoppedCleanly
     }
 
-    /// The reason and message for a kill that the sidecar did not order. Each kill is returned
-    /// once.
+    /// The reason and message to report if the process was killed unexpectedly. Each kill is
+    /// returned once.
     pub(crate) fn take_kill(&mut self) -> Option<Why> {
         self.kill.take()
     }

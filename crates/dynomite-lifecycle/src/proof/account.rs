@@ -1,4 +1,5 @@
-//! The account: a periodic checkpoint of which writes the store's files hold.
+//! Maintains the node's *account*, a periodic checkpoint of which writes the store's files hold. It
+//! is saved in the node record, the sidecar's state file.
 //!
 //! ```text
 //! serving        every second while writes arrive -> record on disk
@@ -22,29 +23,34 @@ use crate::event::StoreInfo;
 use crate::record::{ProofRecord, Rejoined};
 use crate::time::elapsed;
 
-/// How often the account is saved: as often as a store syncs its append-only file.
+/// How often the account (the checkpoint of the store's writes) is saved. A store syncs its
+/// append-only file equally often.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The state that is needed between two saved accounts.
+/// What the sidecar remembers in order to update the account, the checkpoint of which writes the
+/// store's files hold.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Accounting {
     /// When the account was last compared with the observations of store and engine.
     looked_at: Timestamp,
-    /// [`StoreInfo::changes`] at that time. It reveals writes if the engine does not number them.
+    /// [`StoreInfo::changes`] at that time. It shows that writes have arrived even if the engine
+    /// gives them no sequence numbers.
     changes: u64,
-    /// The accounts at the last two checks of a store that saves snapshots, the older first.
+    /// With RDB persistence, which writes the store had at the last two health checks, the older
+    /// first.
     looks: [Option<Account>; 2],
-    /// The account of the snapshot that the store is saving now.
+    /// Which writes are in the snapshot that the store is saving now.
     saving: Option<Account>,
     /// [`StoreInfo::saved_at`] at the last check.
     saved_at: Option<u64>,
-    /// The store's run id, and the account of the data in its memory, while its files are behind
-    /// that data.
+    /// The store's run id, and which writes the store has in memory. Set while its files are behind
+    /// its memory.
     in_memory: Option<(String, Account)>,
 }
 
 impl Prover {
-    /// Starts the account for a new proof. The account of the earlier data no longer counts.
+    /// Starts a new account (the checkpoint of which writes the files hold) for a new proof. The
+    /// account of the earlier data no longer counts.
     pub(super) fn begin_account(&mut self, cx: &mut Context, since: Timestamp) {
         self.accounting = Accounting::default();
         if cx.record.before {
@@ -54,8 +60,8 @@ impl Prover {
         }
     }
 
-    /// Keeps the existing account when the node rejoins with its own data. The engine does not have
-    /// the sequence numbers of those writes yet, so it cannot supply a new account.
+    /// Keeps the existing account when the node returns to service with its own data. The engine
+    /// does not have the sequence numbers of those writes yet, so it cannot supply a new account.
     pub(super) fn continue_account(&mut self, cx: &mut Context, rejoined: Rejoined) {
         self.accounting = Accounting {
             in_memory: self.accounting.in_memory.take(),
@@ -64,9 +70,11 @@ impl Prover {
         cx.record.rejoin(rejoined);
     }
 
-    /// Saves the account while writes arrive, at most once a second.
+    /// Saves the account (the checkpoint of which writes the files hold) while writes arrive, at
+    /// most once a second.
     pub(crate) fn track_writes(&mut self, cx: &mut Context, proof: &ProofRecord) {
-        // With RDB persistence, the file holds only the data from the start of the last snapshot.
+        // Save the account only if the append-only file is up to date. An RDB file holds only the
+        // data from the start of the last snapshot.
         let is_logged = cx.record.before && cx.record.persistence() == Persistence::Aof;
         if !is_logged {
             return self.track_memory(cx, proof);
@@ -90,8 +98,7 @@ impl Prover {
         }
     }
 
-    /// Keeps an account of the data in the store's memory. That data survives if only the engine
-    /// restarts.
+    /// Notes which writes the store has in memory. That data survives if only the engine restarts.
     fn track_memory(&mut self, cx: &Context, proof: &ProofRecord) {
         let known = self.accounting.in_memory.as_ref();
         if known.is_none_or(|(_, it)| elapsed(cx.now, it.at) >= SAVE_INTERVAL)
@@ -102,7 +109,7 @@ impl Prover {
         }
     }
 
-    /// The account of the data in the running store, while that data is unproven.
+    /// Which writes the running store has, while its data has no proof.
     pub(crate) fn account_of_store<'a>(&'a self, cx: &'a Context) -> Option<&'a Account> {
         let store = cx.store.last()?;
         match &self.accounting.in_memory {
@@ -111,11 +118,13 @@ impl Prover {
         }
     }
 
-    /// Tracks what the store's files hold, after each observation. Copied data is in the files only
-    /// after the store has rewritten them.
+    /// Updates the node record (the sidecar's state file) with what the store's files hold. Called
+    /// after each health check of the store. Copied data is in the files only after the store has
+    /// rewritten them.
     pub(crate) fn track_files(&mut self, cx: &mut Context, proof: &ProofRecord) {
         let is_written = |it: &StoreInfo| it.durable && it.facts.run_id == proof.run_id;
-        // A command in flight may be writing the old record.
+        // Wait until no command is in flight, because such a command may still be saving an older
+        // version of the node record.
         if !cx.record.before && !cx.outbox.is_busy() && cx.store.fresh().is_some_and(is_written) {
             cx.record.files_written();
             cx.record.save(&mut cx.outbox);
@@ -125,7 +134,8 @@ impl Prover {
         }
     }
 
-    /// Updates the account when a store with RDB persistence finishes a snapshot.
+    /// Updates the account (the checkpoint of which writes the files hold) when a store with RDB
+    /// persistence finishes a snapshot.
     fn track_snapshots(&mut self, cx: &mut Context, since: Timestamp) {
         let Some((saving, saved_at)) = cx.store.last().map(|it| (it.saving, it.saved_at)) else {
             return;
@@ -151,13 +161,14 @@ impl Prover {
     }
 }
 
-/// The account according to the last observations of store and engine.
+/// Builds an account (a checkpoint of which writes the store has) from the last health checks of
+/// store and engine.
 fn observed_account(cx: &Context, since: Timestamp) -> Option<Account> {
     let engine = cx.engine.last()?;
     let known = cx.record.account.as_ref().map_or(0, |old| old.keys);
     let mut received = engine.facts.received.clone();
     if let Some(position) = received.as_mut().and_then(|it| it.position.as_mut()) {
-        // No recovery needs these two fields, so they are kept out of the record on disk.
+        // Clear these two fields to keep them off the disk, because no recovery needs them.
         (position.tally, position.confirmed) = (Tally::default(), None);
     }
     Some(Account {
@@ -176,29 +187,32 @@ pub(crate) fn end_account(cx: &mut Context, proof: &ProofRecord) {
         && cx.record.persistence() == Persistence::Aof
         && let Some(mut account) = observed_account(cx, proof.since).or(cx.record.account.clone())
     {
-        // The store may keep running and append expired keys to its file. So a later modification
-        // time would not mean that a client has written.
+        // Fix the time of the last write now, instead of taking the file's modification time later.
+        // The store may keep running and log expired keys, which changes that time without any
+        // client's write.
         account.written = Some(account.at);
         cx.record.replace_account(Some(account));
     }
 }
 
-/// The last account of a draining node. It is complete if the engine accepts no more writes.
+/// The final account (the checkpoint of which writes the files hold) of a node that is shutting
+/// down. It is marked complete if the engine accepts no more writes.
 pub(crate) fn last_account(cx: &Context, since: Timestamp) -> Option<Account> {
     let mut account = observed_account(cx, since)?;
     account.complete = cx.engine.last()?.facts.state == EngineState::Standby;
     (cx.record.before && !cx.record.writes_no_files()).then_some(account)
 }
 
-/// Handles the modification time of the files, just before a store starts. After a crash, the
-/// files hold more than the account says: all writes until that time.
+/// Records the modification time of the store's files, just before the store starts. After a crash,
+/// the files hold all writes until that time, which is more than the last saved account lists.
 pub(crate) fn handle_files_found(cx: &mut Context, written: Timestamp) {
     if !cx.record.before {
         return;
     }
     let until = cx.record.served_until;
     let account = cx.record.account.clone().or_else(|| {
-        // An older sidecar served this data and saved no account.
+        // If a sidecar of an older release served this data, it saved no account. Build one from
+        // the time at which the data last served.
         Some(Account {
             since: None,
             at: until?.min(written),
@@ -215,9 +229,10 @@ pub(crate) fn handle_files_found(cx: &mut Context, written: Timestamp) {
     }
 }
 
-/// Whether two accounts describe the same writes. The time since a coordinator disconnected changes
-/// constantly and is ignored. The disconnect itself counts, because it fixes that coordinator's
-/// last write.
+/// Whether two accounts (checkpoints) describe the same writes. An account lists the writes by
+/// *coordinator*, the node that received them from a client. The time since a coordinator
+/// disconnected is ignored, because it changes constantly. Whether it has disconnected counts,
+/// because its last write is then final.
 fn same(old: &Account, new: &Account) -> bool {
     let writes = match (&old.received, &new.received) {
         (Some(old), Some(new)) => same_writes(old, new),

@@ -1,8 +1,8 @@
-//! The proof: the node's evidence that its data is complete.
+//! Creates and revokes the node's *proof*, its evidence that its data is complete.
 //!
 //! A proof identifies the current runs (incarnations) of store and engine, and is on disk before
-//! the node relies on it. Every proof begins in [`Prover::prove`], after a grant, a warm-up or a
-//! restore.
+//! the node relies on it. Every proof begins in [`Prover::prove`], after a warm-up, a restore, or
+//! the operator's permission to serve without a copy (a grant).
 
 mod account;
 mod grants;
@@ -32,23 +32,26 @@ pub(crate) use validity::{Remembered, breach, check_open_engine, remembered};
 /// The backoff after a proof could not be saved. It doubles, because each attempt may take a full
 /// copy from a donor.
 const UNSAVED_BACKOFF: Duration = Duration::from_secs(1);
-/// The cap on that backoff. It limits how long the node waits needlessly once the volume has space
-/// again.
+/// The longest backoff after a proof could not be saved. It limits how long the node waits
+/// needlessly once the volume has space again.
 const MAX_UNSAVED_BACKOFF: Duration = Duration::from_secs(15);
 
-/// The state change that a component asks for. A component that waits for another event returns
-/// `None`.
+/// The change of the node's state that a lifecycle component asks for. A component that has to wait
+/// for another event returns `None` instead.
 pub(crate) enum Next {
     /// The component has taken a step, and may take the next step at once.
     Step,
     /// A new proof is being written to disk.
     Recording(Opening),
-    /// The proof on disk is still valid, and the engine must be brought back to NORMAL.
+    /// The proof on disk is still valid, and the engine must be brought back to its serving state,
+    /// NORMAL.
     Opening(ProofRecord, OpeningCause),
     Open(ProofRecord),
-    /// The node stays out of service. `true` if no replica can have taken writes meanwhile.
+    /// The node stays out of service. The flag is `true` if no replica can have accepted writes
+    /// meanwhile.
     Held(ProofRecord, bool),
-    /// The proof is lost, or the attempt to get a proof has failed: a reason and a message.
+    /// The proof is lost, or the attempt to get a proof has failed. The fields are a reason and a
+    /// message.
     Unproven(&'static str, String),
     /// Like `Unproven`, with a backoff before the next attempt.
     Backoff(Duration, &'static str, String),
@@ -61,12 +64,12 @@ pub(crate) enum Next {
 /// Creates and revokes proofs. The current proof itself is stored in the node's `State`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Prover {
-    /// Why the node last lost its proof or failed to get one. It is cleared when the node opens
-    /// again.
+    /// Why the node last lost its proof or failed to get one. It is cleared when the node enters
+    /// the state `Open` again.
     failure: Option<Why>,
     /// When the backoff after that failure ends.
     retry_at: Timestamp,
-    /// How many proofs could not be saved since the node was last open.
+    /// How many proofs could not be saved since the node was last in the state `Open`.
     unsaved: u32,
     /// Since when the data has been unproven; `None` while it is proven.
     unproven_since: Option<Timestamp>,
@@ -74,7 +77,7 @@ pub(crate) struct Prover {
 }
 
 impl Prover {
-    /// Saves the proof. The node opens when it is on disk.
+    /// Starts to save a new proof. The node may serve only once the proof is on disk.
     pub(crate) fn prove(
         &mut self,
         cx: &mut Context,
@@ -103,7 +106,8 @@ impl Prover {
         let mut record = Record::clone(&cx.record);
         record.set_aside = false;
         if proof.kind != ProofKind::Bootstrap {
-            // Saved together with the proof, so the node needs no second write before it serves.
+            // Mark the permission to start empty as used in the same write as the proof, so that
+            // the node needs no second write before it serves.
             record.used.extend(spent_bootstrap(cx));
         }
         cx.command(Command::Record(Box::new(record)));
@@ -117,7 +121,8 @@ impl Prover {
         Next::Backoff(pause, reason::RECORD_FAILED, message)
     }
 
-    /// Fences the store, and removes the proof from the record.
+    /// Revokes the proof. This cuts the engine off from the store, and removes the proof from the
+    /// disk.
     pub(crate) fn revoke(&mut self, cx: &mut Context, backoff: Duration, why: Why) {
         cx.outbox.withdraw();
         cx.outbox.open_stream();
@@ -141,8 +146,8 @@ impl Prover {
         self.failure.is_some() && now < self.retry_at
     }
 
-    /// Cancels the backoff if the donors or the grant have changed, because the next attempt may
-    /// then succeed.
+    /// Cancels the backoff if the operator has changed the donors or the permission to serve
+    /// without a copy, because the next attempt may then succeed.
     pub(crate) fn handle_desired(&mut self, cx: &mut Context, before: &NodeDesired) {
         let differs = |it: &NodeDesired| before.donors != it.donors || before.grant != it.grant;
         if cx.desired.get().is_some_and(differs) {
@@ -163,7 +168,7 @@ impl Prover {
         elapsed(now, self.unproven_since.unwrap_or(now))
     }
 
-    /// The part of the report that describes unproven data.
+    /// The part of the node's status report that describes data without a proof.
     pub(crate) fn report(&self, cx: &Context, now: Timestamp) -> Unproven {
         let grant = cx.desired.get().and_then(|d| d.grant.as_ref());
         let accepts = |grant: &&Grant| {
@@ -179,8 +184,9 @@ impl Prover {
         Unproven {
             since: self.unproven_since.unwrap_or(now),
             permission,
-            // If only the engine has restarted, the store's memory may hold copied data or writes
-            // that are not in its files yet.
+            // Prefer the list of writes in the store's memory to that of its files. If only the
+            // engine has restarted, the memory may hold copied data or writes that are not in the
+            // files yet.
             account: (cx.record.account.as_ref())
                 .map(|it| self.account_of_store(cx).unwrap_or(it).clone()),
             applied_position: cx.applied_position(),

@@ -1,4 +1,5 @@
-//! A node whose proof is on disk: it exposes the store, brings the engine to NORMAL, and opens.
+//! Brings a node into service (*opens* it) once its proof is on disk. The sidecar lets the engine
+//! connect to the store, and takes the engine to the state `NORMAL`.
 //!
 //! | engine state | writes for this store | reads of this store |
 //! |---|---|---|
@@ -23,7 +24,8 @@ use crate::reason;
 use crate::record::{ProofRecord, Rejoined};
 use crate::settings::Settings;
 
-/// How long a running engine may take to begin a resumption. It needs its peers first.
+/// How long a running engine may take to start resuming its log from the store's files. It must
+/// connect to its peers first.
 pub(crate) const RESUME_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How a node reached the state `Opening`. That decides which engine states are acceptable.
@@ -31,31 +33,33 @@ pub(crate) const RESUME_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) enum OpeningCause {
     /// The node has missed no write, so any engine state is acceptable.
     InSync,
-    /// A copy has just ended with a cut. The engine buffers live writes, until `resume_by` at the
-    /// latest.
+    /// A copy from a donor has just ended with its cutover (the *cut*). The engine buffers live
+    /// writes, until `resume_by` at the latest.
     Copy {
         resume_by: Timestamp,
-        /// The writes that the donor had received at the cut. Present only after an exact cut, and
-        /// only until the engine has marked them as received.
+        /// The writes that the copy already contains, according to the donor. Present only if the
+        /// engines number their writes, and only until this engine has marked them as received.
         commit: Option<Box<Received>>,
     },
-    /// The store has caught up from its own files, and follows its leader on standby.
+    /// The store has loaded its own files and caught up. It follows its leader while the engine is
+    /// on standby.
     Resumption,
-    /// The node serves its own data again. Its engine has yet to adopt the sequence numbers of the
-    /// writes in that data.
+    /// In a leaderless ring, the node returns to service with its own data. Its engine has yet to
+    /// adopt the sequence numbers of the writes in that data.
     Rejoin(Box<Rejoin>),
     /// Like `Rejoin`, after the engine has adopted the sequence numbers.
     Rejoined,
-    /// The node has a grant, and its engine continues the log from the position in the store's
-    /// files. If the engine has not found that position by `until`, it starts a new history, as
-    /// with any other grant.
+    /// The operator lets the node serve without a copy, and the engine continues the log from the
+    /// position in the store's files. If the engine has not found that position by `until`, it
+    /// starts a new log instead.
     Continuation { until: Timestamp, is_asked: bool },
-    /// The sidecar restarted, and the engine stayed NORMAL. Without replicas, any engine state is
-    /// acceptable.
+    /// Only the sidecar has restarted, so the engine must still be NORMAL. Without replicas, any
+    /// engine state is acceptable.
     SidecarRestart,
 }
 
-/// The data that a node of a classical ring keeps, because no donor has all of its writes.
+/// Describes the data with which a node of a leaderless ring returns to service. The node keeps its
+/// own data because no donor has all of its writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Rejoin {
     pub rejoined: Rejoined,
@@ -77,7 +81,7 @@ impl Opening {
         &self.proof
     }
 
-    /// The proof is on disk.
+    /// Called once the proof is on disk. Moves the node to the state `Opening`.
     pub(crate) fn recorded(&self, cx: &mut Context) -> Next {
         let message = format!("the data is proven by {:?}", self.proof.kind);
         cx.inform(reason::PROVEN, message);
@@ -96,7 +100,7 @@ impl Opening {
         matches!(self.cause, OpeningCause::Continuation { .. })
     }
 
-    /// The next state of a node that is proven and not open yet.
+    /// Takes the next step towards serving, for a node whose proof is on disk.
     pub(crate) fn advance(
         &mut self,
         cx: &mut Context,
@@ -111,8 +115,8 @@ impl Opening {
             .last()
             .filter(|it| self.follows_cut() && complains(it))
         {
-            // The store would refuse the writes that the engine has buffered. The donor has them
-            // too, so failing here loses nothing.
+            // Fail the warm-up, because the store would refuse the writes that the engine has
+            // buffered. That loses nothing, because the donor has those writes too.
             let complaint = store.facts.complaint.as_deref().unwrap_or_default();
             let message = format!("the store returns errors, so it misses writes: {complaint}");
             return Some(Next::Unproven(reason::STORE_COMPLAINS, message));
@@ -146,7 +150,8 @@ impl Opening {
                 self.cause = continue_log(cx, *until, *is_asked)?;
                 return Some(Next::Step);
             }
-            // Without a position in its token's log, a node on standby misses writes.
+            // Accept standby only if the engine has a position in its token's log. Without one, a
+            // node on standby misses writes.
             OpeningCause::Resumption => {
                 state != EngineState::Standby
                     || cx.order_facts().is_some_and(|it| it.position.is_some())
@@ -181,7 +186,8 @@ impl Opening {
         if !expected {
             return Some(engine_state_changed());
         }
-        // A node that stayed open during a sidecar restart first drains its clients.
+        // If the node should be out of service, take it there directly. The exception is a node
+        // that kept serving during a sidecar restart, because it must first drain its clients.
         let was_open = self.cause == OpeningCause::SidecarRestart && state == EngineState::Normal;
         if cx.hold_request().is_some() && !was_open {
             return self.open_to_hold(cx);
@@ -189,8 +195,9 @@ impl Opening {
         self.bring_to_normal(cx, settings)
     }
 
-    /// Opens the node once a fresh observation shows the engine NORMAL, the engine has the desired
-    /// consistency, a `PING` has passed through it, and both processes are healthy.
+    /// Moves the node to the state `Open` once it is ready for clients. The engine must have been
+    /// seen NORMAL since the last command, have the desired consistency level, and have passed on a
+    /// `PING`. Store and engine must both be healthy.
     fn bring_to_normal(&self, cx: &mut Context, settings: &Settings) -> Option<Next> {
         let info = cx.engine.fresh()?;
         let has_store = info.facts.store_connected.unwrap_or(true);
@@ -198,7 +205,8 @@ impl Opening {
         match state {
             EngineState::Normal => {}
             EngineState::Resuming => {
-                // RESUMING holds writes until the store is connected. NORMAL would lose them.
+                // Switch to NORMAL only once the engine is connected to the store. Until then,
+                // RESUMING buffers writes, whereas NORMAL would lose them.
                 if has_store {
                     cx.command(Command::EngineState(EngineState::Normal));
                 }
@@ -218,8 +226,8 @@ impl Opening {
         Some(Next::Open(self.proof.clone()))
     }
 
-    /// Takes a newly proven node to `Held` instead of NORMAL. Its engine first releases the writes
-    /// that it buffered during the cut.
+    /// Takes a newly proven node to the state `Held` (out of service) instead of letting it serve.
+    /// Its engine first applies the writes that it buffered at the end of the warm-up.
     fn open_to_hold(&self, cx: &mut Context) -> Option<Next> {
         let state = cx.engine_state()?;
         if state == EngineState::WritesOnly {
@@ -231,15 +239,15 @@ impl Opening {
         Some(Next::Held(self.proof.clone(), in_sync))
     }
 
-    /// The engine has begun to read the position in the store's files.
+    /// Records that the engine has begun to read the log position in the store's files.
     pub(crate) fn handle_resume(&mut self) {
         if let OpeningCause::Continuation { is_asked, .. } = &mut self.cause {
             *is_asked = true;
         }
     }
 
-    /// The engine has adopted the sequence numbers of the writes in the store, and releases the
-    /// later writes that it has buffered.
+    /// Records that the engine has adopted the sequence numbers of the writes in the store. The
+    /// engine now applies the later writes that it has buffered.
     pub(crate) fn handle_commit(&mut self) {
         match &mut self.cause {
             OpeningCause::Copy { commit, .. } => *commit = None,
@@ -254,12 +262,12 @@ fn engine_takes_writes(cx: &Context) -> bool {
     matches!(state, Some(EngineState::Resuming | EngineState::Normal))
 }
 
-/// Takes the next step towards continuing the log from the store's files. Returns how the node
-/// opens, once that is known.
+/// Takes the next step towards continuing the log from the store's files. Returns the new
+/// `OpeningCause` once that has succeeded or failed.
 fn continue_log(cx: &mut Context, until: Timestamp, is_asked: bool) -> Option<OpeningCause> {
     let is_fed = cx.store.fresh()?.is_fed;
-    // Reports from before the `Resume` command may describe an earlier attempt that failed for lack
-    // of a leader.
+    // Ignore the engine's reports from before the `Resume` command. They may describe an earlier
+    // attempt that failed for lack of a leader.
     let facts = cx.order_facts().filter(|_| is_asked);
     if facts.is_some_and(|it| it.position.is_some()) {
         return Some(OpeningCause::Resumption);

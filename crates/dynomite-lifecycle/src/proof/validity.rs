@@ -1,5 +1,5 @@
-//! When a proof stops being valid. It is tied to one run (incarnation) of the store and of the
-//! engine.
+//! Decides when a proof stops being valid. A proof is tied to one run (incarnation) of the store
+//! and of the engine.
 //!
 //! A restarted store is unproven, and a restarted engine has missed writes. For example, the engine
 //! is down for a second while the other racks acknowledge `SET a 2`. The store has not restarted,
@@ -18,23 +18,25 @@ use crate::event::StoreInfo;
 use crate::reason;
 use crate::record::ProofRecord;
 
-/// The meaning of the record on disk for the running store.
+/// Whether the proof that a restarted sidecar finds on disk is valid for the running store.
 pub(crate) enum Remembered {
     /// The proof is valid, and the node continues in this state.
     Valid(Next),
     /// The engine has restarted, but has missed no write. This proof refers to the new engine.
     NewEngine(ProofRecord),
-    /// Unknown until the launchers and the engine have answered.
+    /// The sidecar cannot decide yet, because it does not know the state of the store and the
+    /// engine.
     WaitForProcesses,
-    /// The record proves nothing.
+    /// There is no valid proof on disk.
     Nothing,
 }
 
-/// Checks the proof on disk. It holds only for the same pod and the same run of the store.
+/// Checks the proof on disk. It is valid only for the same pod and the same run of the store.
 pub(crate) fn remembered(cx: &Context, store: &StoreInfo) -> Remembered {
     let Some(proof) = &cx.record.proof else {
-        // A node that is shutting down has already dropped its proof, but still serves. A restarted
-        // sidecar learns of that shutdown only from a launcher.
+        // If the engine can still reach the store, wait for news from the store's container. A node
+        // that is shutting down has already dropped its proof, but still serves. A restarted
+        // sidecar learns of that shutdown only from the other containers.
         let may_leave = cx.outbox.is_exposed() && !cx.store_process.is_known();
         return if may_leave {
             Remembered::WaitForProcesses
@@ -84,8 +86,9 @@ pub(crate) fn remembered(cx: &Context, store: &StoreInfo) -> Remembered {
     }
 }
 
-/// Why the proof is invalid, or `None` if it is valid. Refused writes do not invalidate it: the
-/// replicas may refuse them too, and then this node has missed nothing. See `warm_up/renewal.rs`.
+/// Why the proof is invalid, or `None` if it is valid. A store that refuses writes keeps its proof.
+/// The replicas may refuse them too, and then this node has missed nothing. See
+/// `warm_up/renewal.rs`.
 pub(crate) fn breach(cx: &Context, proof: &ProofRecord) -> Option<Why> {
     let replicas = cx.desired.has_replicas();
     if let Some(incarnation) = cx.engine_process.incarnation()
@@ -107,7 +110,8 @@ pub(crate) fn breach(cx: &Context, proof: &ProofRecord) -> Option<Why> {
     None
 }
 
-/// Ends the state `Open` if the engine has left NORMAL or was replaced.
+/// Leaves the state `Open` if the engine is no longer in its serving state NORMAL, or has
+/// restarted.
 pub(crate) fn check_open_engine(cx: &Context, proof: &ProofRecord) -> Option<Next> {
     let is_normal = cx.engine_state().is_none_or(|it| it == EngineState::Normal);
     if !is_normal && cx.desired.has_replicas() {

@@ -49,9 +49,10 @@ impl Fault {
         }
     }
 
-    /// A fault that a retry would not fix while the ring is held. There are two exceptions. A
-    /// revert is always retried, because there is no alternative. A direct load from a bucket may
-    /// have been too slow, and the next attempt stages the data on disk first.
+    /// Creates a failure that is not retried, because nobody can fix its cause while the ring is
+    /// out of service. There are two exceptions. A rollback is always retried, because there is no
+    /// alternative. A direct load from a bucket is retried, because it may have been too slow, and
+    /// the next attempt downloads the data to disk first.
     pub(super) fn lasting(load: &Load, message: impl Into<String>) -> Self {
         Self {
             retry: load.goal == RestoreGoal::Revert || load.direct,
@@ -61,14 +62,14 @@ impl Fault {
 }
 
 impl Restore {
-    /// Ends a failed load. If its intent record (the mark) is not on disk yet, the data is
-    /// unchanged.
+    /// Ends a failed load of a backup. The node's data is unchanged if the node has not yet saved
+    /// that the load has begun (the step `Mark`).
     pub(super) fn fail(&mut self, cx: &mut Context, load: &Load, fault: Fault) -> Next {
         cx.outbox.abandon();
         cx.outbox.push(NodeEffect::EndProviding);
         if let LoadStep::Save { .. } | LoadStep::Mark = load.step {
-            // The intent record, which drops the proof, may have reached the disk after all. So
-            // save the old record again.
+            // Save the old node record again. The write that marks the load as begun, and drops the
+            // proof, may have reached the disk after all.
             cx.record.undo_load(&load.earlier, load.had.clone());
             cx.record.save(&mut cx.outbox);
             self.refused = Some(fault.report(&load.restore, load.attempt, load.began, false));
@@ -91,7 +92,8 @@ impl Restore {
         Next::Unproven(fault.reason, message)
     }
 
-    /// A command has failed, or the tunnel can no longer read the data that it serves.
+    /// Fails the load, because a command has failed or the sidecar can no longer read the data that
+    /// it serves to the store.
     pub(crate) fn handle_failure(&mut self, cx: &mut Context, load: &Load, why: &str) -> Next {
         self.fail(cx, load, Fault::new(reason::LOAD_FAILED, why))
     }
@@ -100,7 +102,7 @@ impl Restore {
         let ended = format!("the store exited ({})", cx.store_process.last_exit());
         let fault = Fault::new(reason::STORE_ENDED, format!("{ended} while it loaded"));
         match self.fail(cx, load, fault) {
-            // The store has exited, so the proof of its old data is invalid too.
+            // Do not return to the old data's proof, because it ended with the store's exit.
             Next::Opening(..) => Next::Unproven(reason::STORE_ENDED, ended),
             next => next,
         }

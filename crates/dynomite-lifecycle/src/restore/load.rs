@@ -1,4 +1,5 @@
-//! One attempt to load a backup into the store, and its steps.
+//! Runs one attempt to load a backup into the store. The sidecar's replication proxy (the *tunnel*)
+//! serves the data like a Redis primary.
 
 use std::time::Duration;
 
@@ -17,8 +18,8 @@ use crate::reason;
 use crate::record::{LoadRecord, LoadStage, ProofRecord, Record};
 use crate::time::elapsed;
 
-/// A load without progress for this long has failed. A store first flushes its data, and may not
-/// answer during that time.
+/// A load without progress for this long has failed. The limit is long because a store first
+/// flushes its old data, and may not answer during that time.
 const STALL_TIMEOUT: Duration = Duration::from_mins(2);
 /// How many times a store may restart the transfer. A store that has too little space for the data,
 /// or cannot read it, would retry for ever.
@@ -29,21 +30,23 @@ pub(crate) struct Load {
     pub(super) restore: String,
     pub(super) attempt: u32,
     pub(super) goal: RestoreGoal,
-    /// Whether the data comes straight from the bucket.
+    /// Whether the data comes straight from the bucket, without a download to disk first.
     pub(super) direct: bool,
     pub(super) began: Timestamp,
-    /// The node's earlier proof, until the load's intent record is on disk.
+    /// The proof that the node had before the load. It is dropped once the disk records that the
+    /// load has begun.
     pub(super) had: Option<ProofRecord>,
-    /// The record from before the load.
+    /// The node record (the sidecar's state file) from before the load, to go back to if the load
+    /// fails early.
     pub(super) earlier: Record,
-    /// The number of keys in the data, and how many of them may have expired.
+    /// The number of keys in the data to load, and how many of them may have expired.
     pub(super) keys: (u64, u64),
-    /// The replication id under which the data is served.
+    /// The replication id under which the sidecar serves the data to the store.
     pub(super) history: String,
     /// Bytes done in the current step, and their total.
     pub(super) bytes: (u64, Option<u64>),
-    /// [`ReplicaLink::copies`](crate::ReplicaLink::copies) at the first observation of the
-    /// transfer.
+    /// The count of full syncs ([`ReplicaLink::copies`](crate::ReplicaLink::copies)) when the
+    /// transfer was first seen. It reveals how often the store restarts the transfer.
     pub(super) copies_before: Option<u64>,
     pub(super) progress: CopyProgress,
     pub(super) step: LoadStep,
@@ -51,11 +54,11 @@ pub(crate) struct Load {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum LoadStep {
-    /// The node saves its own data.
+    /// The node saves its own data, so that the restore can be rolled back.
     Save { ordered: bool },
-    /// The intent record is saved, which marks that the load has begun.
+    /// The node saves to disk that the load has begun.
     Mark,
-    /// The tunnel prepares to serve the data.
+    /// The sidecar's replication proxy (the tunnel) prepares to serve the data.
     Provide,
     /// The store becomes a replica of the tunnel.
     Attach,
@@ -66,17 +69,17 @@ pub(super) enum LoadStep {
 }
 
 impl Load {
-    /// The node's earlier proof, until the load's intent record is on disk.
+    /// The proof that the node had before the load, until the disk records that the load has begun.
     pub(crate) fn proof(&self) -> Option<&ProofRecord> {
         self.had.as_ref()
     }
 
-    /// Whether the data is served under this replication id.
+    /// Whether the sidecar serves this load's data under the replication id `history`.
     pub(crate) fn has_source(&self, history: &str) -> bool {
         self.history == history
     }
 
-    /// The next state of a node that loads.
+    /// Takes the next step of the load. Returns the node's next state once the load has ended.
     pub(super) fn advance(
         &mut self,
         cx: &mut Context,
@@ -114,7 +117,8 @@ impl Load {
             }
             LoadStep::Mark => {
                 cx.outbox.withdraw();
-                // From now on, every saved record shows that the load has begun.
+                // Change the node record in memory too, so that every later save also shows that
+                // the load has begun.
                 cx.record.begin_load(LoadRecord {
                     restore: self.restore.clone(),
                     attempt: self.attempt,
@@ -170,7 +174,7 @@ impl Load {
                        why; if the data volume is full, make it larger";
             return Err(Fault::lasting(self, why));
         }
-        // The rewrite of the store's files has no time limit.
+        // Count the final rewrite of the store's files as progress, so that it has no time limit.
         if self.progress.seen != seen || (whole && !info.durable) {
             self.progress = CopyProgress { seen, at: cx.now };
         }
@@ -238,7 +242,7 @@ impl Load {
         }
     }
 
-    /// The tunnel is ready to serve the data.
+    /// Called when the sidecar is ready to serve the data to the store.
     pub(crate) fn handle_provided(&mut self, provided: Provided) {
         if self.step == LoadStep::Provide {
             self.history = provided.history;

@@ -1,6 +1,8 @@
-//! Loading a backup behind a write-ahead intent record, the *mark*.
+//! Loads a backup into the store. The node first saves to disk that the load has begun. This
+//! write-ahead note is called the *mark*.
 //!
-//! The store replicates the staged data, and is proven when it has all of it.
+//! The store replicates the downloaded (*staged*) backup from the sidecar, and is proven when it has
+//! all of it.
 //!
 //! ```text
 //!   Held, or never proven
@@ -11,8 +13,8 @@
 //!     `-------+- failure before the mark: held, data unchanged    after the mark: unproven, data changed
 //! ```
 //!
-//! Staged data does not change, and no node accepts writes during the hold. So a load, unlike a
-//! warm-up, needs no cut-over to live writes.
+//! Staged data does not change, and no node accepts writes while the ring is out of service
+//! (*held*). So a load, unlike a warm-up, needs no cut-over to live writes.
 //!
 //! From the mark until the new proof, the store holds neither the old data nor the backup. The mark
 //! names the restore and the attempt. So after a restart of sidecar, store or pod, the node neither
@@ -20,7 +22,7 @@
 //! For example, a pod dies with half of the backup loaded. Its successor finds the mark, stays
 //! unproven, and reports `LoadInterrupted`.
 //!
-//! A revert is the same procedure with the data that the node saved before the load.
+//! A rollback (*revert*) is the same procedure, with the data that the node saved before the load.
 
 mod failure;
 mod load;
@@ -41,11 +43,11 @@ use rollback::has_own_data;
 
 pub(crate) use load::Load;
 
-/// The state of a restore that outlasts a single load attempt.
+/// The node's state for a restore, which is kept across the attempts to load the backup.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Restore {
     staged: Option<DataObservation>,
-    /// The report of a load that ended before it changed any data.
+    /// The status report of an attempt that ended before it changed any data.
     refused: Option<RestoreReport>,
 }
 
@@ -54,8 +56,8 @@ impl Restore {
         self.staged = Some(staged);
     }
 
-    /// The operator's order to load, if the node may carry it out now and has neither tried nor
-    /// refused it.
+    /// The operator's instruction to load a backup, if the node may carry it out now and has
+    /// neither tried nor refused it.
     fn due_load<'a>(&self, cx: &'a Context) -> Option<&'a RestoreOrder> {
         let order = cx.desired.load_order()?;
         let tried = cx.record.load.as_ref().is_some_and(|load| {
@@ -67,15 +69,15 @@ impl Restore {
         (!tried && !refused).then_some(order)
     }
 
-    /// Whether a staged backup, or the data saved for a rollback, is about to replace the store's
-    /// files.
+    /// Whether a downloaded backup, or the data saved for a rollback, is about to replace the
+    /// store's files.
     pub(crate) fn replaces_files(&self, cx: &Context) -> bool {
         let order = self.due_load(cx);
         order.is_some_and(|order| self.keys_to_load(cx, order).is_some())
     }
 
-    /// The number of keys that an order loads, and how many of them expire; `None` if the data is
-    /// not on this node.
+    /// The number of keys in the data that `order` asks to load, and how many of them have a TTL.
+    /// `None` if the data is not on this node.
     fn keys_to_load(&self, cx: &Context, order: &RestoreOrder) -> Option<(u64, u64)> {
         if order.goal == RestoreGoal::Revert {
             let previous = cx.record.saved_before(&order.restore)?;
@@ -91,7 +93,8 @@ impl Restore {
         }
     }
 
-    /// Begins a load, if one is due. `had` is the proof of the data that the load replaces.
+    /// Begins to load a backup, if the operator has asked for that and the data is here. `had` is
+    /// the proof of the data that the load replaces.
     pub(crate) fn begin(&mut self, cx: &mut Context, had: Option<&ProofRecord>) -> Option<Load> {
         let order = self.due_load(cx)?.clone();
         let restore = order.restore.clone();

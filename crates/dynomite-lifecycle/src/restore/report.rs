@@ -1,4 +1,4 @@
-//! The part of the node report that describes a restore.
+//! Builds the part of the node's status report that describes a restore.
 
 use dynomite_api::contract::{Awaiting, NodePhase, RestoreGoal, RestoreReport, RestoreState};
 
@@ -40,8 +40,9 @@ impl Load {
 }
 
 impl Restore {
-    /// The report of a load that has ended. It is `None` before the load, because staging has its
-    /// own report. `is_recording` is true while a new proof is being written to disk.
+    /// The status report for a load of a backup that has ended. It is `None` before the load,
+    /// because the download is reported separately. `is_recording` is true while a new proof is
+    /// being written to disk.
     pub(crate) fn report(
         &self,
         cx: &Context,
@@ -73,7 +74,8 @@ impl Restore {
         })
     }
 
-    /// The phase and reason of an unproven node that has an order to load.
+    /// The phase and reason to report for a node that has no proof, and that the operator has told
+    /// to load a backup.
     pub(crate) fn phase(&self, cx: &Context) -> Option<(NodePhase, Why, Option<Awaiting>)> {
         let order = cx.desired.load_order()?;
         let report = self.report(cx, None, false);
@@ -86,7 +88,8 @@ impl Restore {
     }
 }
 
-/// The state to report for a load. A finished load counts only as long as its proof is valid.
+/// The state to report for the load of a backup. A finished load counts as successful only as long
+/// as its proof is valid.
 fn loaded_state(cx: &Context, proof: Option<&ProofRecord>, record: &LoadRecord) -> RestoreState {
     let of_load = |proof: &ProofRecord| proof.restore.as_ref() == Some(&record.restore);
     let proven = proof.is_some_and(of_load);
@@ -106,7 +109,8 @@ fn loaded_state(cx: &Context, proof: Option<&ProofRecord>, record: &LoadRecord) 
         {
             RestoreState::Reverted
         }
-        // A restarted sidecar has not checked the processes yet.
+        // The proof is on disk, but a restarted sidecar has not checked it yet. So report neither
+        // success nor failure.
         LoadStage::Done { .. } if remembered => RestoreState::Loading,
         LoadStage::Done { .. } => failed(
             reason::PROOF_LOST,

@@ -1,4 +1,4 @@
-//! The node's own data: saved before a load, and loaded again by a rollback.
+//! Saves the node's own data before a restore, so that a rollback can load it again.
 
 use dynomite_api::contract::Persistence;
 
@@ -49,8 +49,9 @@ impl Restore {
     }
 }
 
-/// Whether the store still has the node's data from before the restore. That data is proven, or
-/// a restarted store has read it from files that no load has touched.
+/// Whether the store still has the node's data from before the restore. That is so if the data has
+/// a proof from before the restore, or if the store has read it from files that the restore has not
+/// changed.
 pub(super) fn has_own_data(cx: &Context, had: Option<&ProofRecord>, restore: &str) -> bool {
     match had {
         Some(proof) => proof.restore.as_deref() != Some(restore),
@@ -68,13 +69,13 @@ fn has_kept_data(cx: &Context) -> bool {
     cx.record.before
 }
 
-/// Whether a load of the restore has begun to replace the store's data.
+/// Whether this restore has begun to replace the store's data.
 fn is_touched(cx: &Context, restore: &str) -> bool {
     let load = cx.record.load.as_ref();
     load.is_some_and(|load| load.restore == restore)
 }
 
-/// Ends a rollback to data that had no proof. The node gets no proof from it.
+/// Ends a rollback to data that had no proof. The data has no proof afterwards either.
 pub(super) fn end_unproven_revert(cx: &mut Context) -> Next {
     if !cx.record.writes_no_files() {
         cx.record.files_written();

@@ -1,10 +1,11 @@
-//! Keeps the store's files aside when they may hold writes that the donor does not have.
+//! Moves the store's files aside before a copy, when they may hold writes that the donor does not
+//! have.
 //!
-//! When no replica of a token has a proof, the operator lets the freshest replica serve, and the
-//! other replicas copy it. Their files may still hold writes that it does not have. After a crash
-//! the accounts (checkpoints) of their writes are incomplete, and a node that returned late was not
-//! compared at all. The same risk exists when a node copies the home datacenter after its own
-//! datacenter has accepted writes.
+//! When no replica of a token has a proof, the operator *accepts* the data of the freshest replica
+//! and lets it serve. The other replicas copy it, but their files may hold writes that it does not
+//! have. After a crash, the checkpoints that the operator compares are incomplete. A node that
+//! returned late was not compared at all. The same risk exists when a node copies the home
+//! datacenter after its own datacenter has taken writes.
 //!
 //! ```text
 //! the donor's data was accepted after this node had stopped -> stop the store -> move its files -> copy
@@ -31,7 +32,8 @@ use crate::reason;
 use crate::time::after;
 
 const STORE_GRACE_PERIOD: Duration = Duration::from_secs(20);
-/// How long the store stays down after a failed move. Each attempt restarts the store.
+/// How long the store stays down after its files could not be moved aside. The backoff is needed
+/// because each attempt restarts the store.
 const FAILED_MOVE_BACKOFF: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,18 +41,19 @@ pub(super) enum KeepAside {
     /// There is no reason to keep the files.
     #[default]
     Nothing,
-    /// The donor may be missing some of this node's writes. That is so if the node took part in a
-    /// merge of replicas, its store was stuck, or its files have a flaw.
+    /// The files should be kept, because the donor may be missing some of this node's writes. That
+    /// is so if the operator has ordered a merge of diverged replicas, the store was hung or
+    /// crashing, or its files are damaged.
     Wanted,
-    /// The store is stopped, and its files are moved.
+    /// The sidecar is stopping the store and moving its files aside.
     Moves,
     /// The volume has too little free space, so the copy replaces the files.
     NoRoom,
 }
 
 impl StoreFiles {
-    /// Whether this node's files may hold writes that the donor lacks. `accepted` is when the
-    /// donor's data was accepted without a proof.
+    /// Whether this node's files may hold writes that the donor does not have. `accepted` is when
+    /// the operator let the donor's data serve without a proof.
     pub(crate) fn may_have_more(
         &self,
         cx: &Context,
@@ -63,20 +66,23 @@ impl StoreFiles {
         let (Some(accepted), Some(account)) = (accepted, &cx.record.account) else {
             return false;
         };
-        // Check when this data began to serve, not when it stopped. A node that was only
-        // partitioned may have kept serving after the donor's data was accepted.
+        // Compare with the time at which this node's data began to serve, and not when it stopped.
+        // A node that was only partitioned may have kept serving after the operator chose the
+        // donor.
         let began_before = cx.record.before && account.since.unwrap_or(account.until()) < accepted;
-        // If the operator compared this node's complete account, and ordered no merge, the donor
-        // has all of its writes.
+        // The donor has all of this node's writes if the operator compared the two when it chose
+        // the donor. That requires a complete checkpoint of this node's writes, and no other reason
+        // to keep the files.
         let was_compared = prover.was_unproven_before(accepted);
         let donor_has_all =
             was_compared && account.complete && self.keep_aside != KeepAside::Wanted;
         began_before && !donor_has_all && self.keep_aside != KeepAside::NoRoom
     }
 
-    /// Remembers a merge or a stuck store as a reason to keep the files, until the data is proven
-    /// again. A stuck store counts because the operator does not compare its files with those of
-    /// the replicas.
+    /// Remembers a reason to keep the store's files, until the data is proven again. The reasons
+    /// are a merge of diverged replicas, damaged files, and a store that hangs or crashes. The last
+    /// one counts because the operator does not compare such a store's files with those of its
+    /// replicas.
     pub(crate) fn track_reason_to_keep(&mut self, cx: &Context, is_proven: bool, is_stuck: bool) {
         let order = cx
             .desired
@@ -98,7 +104,8 @@ impl StoreFiles {
         self.keep_aside = KeepAside::Moves;
     }
 
-    /// Stops the store and has its files moved. Returns whether the store must stay down.
+    /// Stops the store and has its files moved aside, if that is due. Returns whether the store
+    /// must stay down.
     pub(crate) fn keep_aside(&mut self, cx: &mut Context) -> bool {
         self.failed_move.take_if(|(_, until)| *until <= cx.now);
         if self.keep_aside != KeepAside::Moves {
@@ -110,7 +117,7 @@ impl StoreFiles {
         true
     }
 
-    /// The files were moved aside, and the store starts empty.
+    /// Called when the files have been moved aside. The store then starts empty.
     pub(crate) fn handle_kept(&mut self, cx: &mut Context) {
         self.keep_aside = KeepAside::Nothing;
         cx.record.files_gone();
@@ -145,8 +152,8 @@ impl StoreFiles {
     }
 }
 
-/// Whether the files of a node that follows the home datacenter may hold writes that the home does
-/// not have.
+/// Whether this node's files may hold writes that the home datacenter does not have, when the home
+/// is another datacenter.
 fn may_have_more_than_home(cx: &Context) -> bool {
     let has_files = cx.record.before && cx.store.last().is_some_and(|it| !it.empty);
     has_files
@@ -154,8 +161,8 @@ fn may_have_more_than_home(cx: &Context) -> bool {
         && (cx.home_facts().is_some_and(|it| it.has_own_data) || was_written_here(cx))
 }
 
-/// Whether this datacenter was the home when the last write in the files was made. This reads the
-/// account on disk, because a restarted engine may not know.
+/// Whether this datacenter was the home when the last write in the store's files was made. This
+/// uses the checkpoint on disk, because a restarted engine may not know.
 fn was_written_here(cx: &Context) -> bool {
     let (Some(desired), Some(account)) = (cx.desired.get(), &cx.record.account) else {
         return false;

@@ -1,4 +1,5 @@
-//! Whether the store could start without the modules that were removed from its spec.
+//! Finds out whether the store could start without the Redis modules that were removed from its
+//! spec.
 //!
 //! ```text
 //! the sidecar searches all keys ─▶ none has a type of the module ─▶ the files are rewritten ─▶ unused
@@ -15,9 +16,10 @@ use crate::event::StoreInfo;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LeavingModules {
     known: ModuleUse,
-    /// The modules for which the last search found no key.
+    /// The removed modules for which the last scan of all keys found no key.
     absent: Modules,
-    /// The modules that have had no keys since before the last rewrite began.
+    /// The removed modules that have had no keys since before the last AOF rewrite began. The
+    /// rewritten file has none of their commands.
     rewritten: Modules,
 }
 

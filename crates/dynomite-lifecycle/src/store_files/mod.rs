@@ -1,5 +1,6 @@
-//! The store's files: the two cases in which they are moved aside before a copy, and when they are
-//! rewritten.
+//! Decides when the store's files are rewritten, and when they are moved aside before a copy. They
+//! are moved aside if the store cannot load them, or if they may hold writes that the donor does
+//! not have.
 
 mod kept;
 mod leaving_modules;
@@ -19,13 +20,13 @@ use crate::event::Unmended;
 pub(crate) struct StoreFiles {
     /// Present while the store cannot load its files.
     unloadable: Option<UnloadableFiles>,
-    /// Why the check before the store's last start could not repair the files.
+    /// Why the sidecar could not repair the files before the store's last start.
     unmended: Option<Unmended>,
     rewrites: Rewrites,
     growth: Growth,
     modules: LeavingModules,
     keep_aside: KeepAside,
-    /// Why the files could not be kept aside, and when the store starts again.
+    /// Why the files could not be moved aside, and when the store may start again.
     failed_move: Option<(String, jiff::Timestamp)>,
 }
 
@@ -38,8 +39,8 @@ impl StoreFiles {
         self.modules.report()
     }
 
-    /// Discards the search results when the set of removed modules changes. A module may have been
-    /// added back and used in between.
+    /// Forgets which removed Redis modules have no keys, when the set of removed modules changes. A
+    /// module may have been added back and used in between.
     pub(crate) fn handle_desired(&mut self, cx: &Context, before: &NodeDesired) {
         if cx
             .desired

@@ -1,4 +1,4 @@
-//! When the sidecar has the store rewrite its append-only file, in addition to the store's
+//! Decides when the sidecar has the store rewrite its append-only file, in addition to the store's
 //! automatic rewrites.
 //!
 //! After a failed write, a store keeps its offset in the file, so its next write leaves a hole.
@@ -23,7 +23,7 @@ use crate::volume::DataVolume;
 const REWRITE_BACKOFF: Duration = Duration::from_secs(3);
 const MAX_REWRITE_BACKOFF: Duration = Duration::from_mins(1);
 const GROWTH_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
-/// The least number of bytes that a rewrite must be expected to free.
+/// How many bytes a rewrite must be expected to free, at least, to be worthwhile.
 const LEAST_GAIN: u64 = 1 << 20;
 
 #[derive(Clone, Debug, Default)]
@@ -32,7 +32,8 @@ pub(super) struct Rewrites {
     not_before: Timestamp,
 }
 
-/// The file's size at the last two samples, and when the next sample is due.
+/// Tracks how fast the append-only file grows. Holds its size at the last two samples, and when the
+/// next sample is due.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Growth(Option<([u64; 2], Timestamp)>);
 
@@ -49,9 +50,9 @@ impl Growth {
 }
 
 impl StoreFiles {
-    /// Begins a rewrite if the files have a flaw, or contain commands of a module that is being
-    /// removed. Also begins one at the last chance to free space, before the new file would no
-    /// longer fit.
+    /// Begins a rewrite of the append-only file if it may be damaged, or contains commands of a
+    /// Redis module that is being removed. Also begins one to free space, just before the volume
+    /// gets too full for the new file.
     pub(crate) fn rewrite(&mut self, cx: &mut Context) {
         let Some(store) = cx.store.fresh() else {
             return;
@@ -96,7 +97,8 @@ impl StoreFiles {
     }
 }
 
-/// Whether the file has grown by a quarter since its last rewrite, or is far larger than the data.
+/// Whether a rewrite is likely to shrink the append-only file, because the file has grown by a
+/// quarter since its last rewrite, or is far larger than the data.
 fn may_shrink(file: &AppendFile) -> bool {
     let grown = (file.base_bytes / 4).saturating_add(file.base_bytes);
     let worthwhile = grown.min(file.data_bytes.saturating_mul(2));

@@ -1,5 +1,5 @@
-//! Files that the store cannot load. They are moved aside once the data can come from elsewhere,
-//! and otherwise left for an administrator.
+//! Handles files that the store cannot load. The sidecar moves them aside once the data can come
+//! from elsewhere, and otherwise leaves them for an administrator.
 //!
 //! A store with damaged files does not start. It must not start empty while no other node has the
 //! data. The files are moved aside, never deleted, once a donor has agreed to a copy or a backup is
@@ -18,7 +18,7 @@ use crate::reason;
 use crate::time::after;
 use crate::volume::mebibytes;
 
-/// The backoff before a failed move is retried.
+/// The backoff before a failed attempt to move the files aside is repeated.
 const FAILED_MOVE_BACKOFF: std::time::Duration = std::time::Duration::from_secs(30);
 
 const LAST_RESORTS: &str = "restore a backup, which loses the later writes, or remove the files from \
@@ -27,7 +27,7 @@ const LAST_RESORTS: &str = "restore a backup, which loses the later writes, or r
 #[derive(Clone, Debug)]
 pub(super) struct UnloadableFiles {
     said: String,
-    /// Why the move failed, if it was tried.
+    /// Why the files could not be moved aside, if that was tried.
     stuck: Option<String>,
     /// Why no replica can be copied, if a donor was asked.
     refusal: Option<String>,
@@ -60,14 +60,15 @@ impl StoreFiles {
         self.unmended = unmended;
     }
 
-    /// A store that has finished loading shows that its files are intact.
+    /// Handles a health check of the store. Once the store has finished loading, its files count as
+    /// intact again.
     pub(crate) fn handle_store(&mut self, store: &StoreInfo) {
         self.unloadable.take_if(|_| !store.facts.loading);
         self.modules.handle_store(store);
     }
 
-    /// Has the files moved aside once a donor agrees or a restore replaces them. Returns whether
-    /// the store must stay down.
+    /// Has unloadable files moved aside once a donor agrees to a copy, or a restore is about to
+    /// replace them. Returns whether the store must stay down.
     pub(crate) fn set_aside(
         &mut self,
         cx: &mut Context,
@@ -75,14 +76,15 @@ impl StoreFiles {
         is_replaced: bool,
     ) -> bool {
         if cx.outbox.is_in_flight(&Command::SetAside) {
-            // The move is in progress, and would take the files away from a store that starts now.
+            // Keep the store down while the files are being moved, or they would vanish under it.
             return true;
         }
         let Some(files) = &mut self.unloadable else {
             return false;
         };
         let others = !cx.desired.donors().is_empty();
-        // A store that is not known to be down may be reading the files.
+        // Move the files only if the store is known to be down, because it may otherwise be reading
+        // them.
         if !cx.store_process.is_down() || !(is_replaced || (others && cx.desired.has_replicas())) {
             return false;
         }

@@ -1,4 +1,5 @@
-//! One warm-up attempt: its state, and which step handles an event.
+//! Holds the state of one warm-up attempt, and passes each event to its current step. The last
+//! steps are the *cut*, the cutover from copying the donor to applying live writes.
 
 use std::time::Duration;
 
@@ -30,35 +31,37 @@ pub(crate) struct WarmUp {
     /// The run id of the donor's store, once it has been read.
     pub(super) donor_run: String,
     pub(super) donor_history: String,
-    /// Keys the donor had when it was last read.
+    /// How many keys the donor had when it was last queried.
     pub(super) donor_keys: u64,
     pub(super) progress: CopyProgress,
     pub(super) lag: Option<u64>,
     pub(super) least_lag: Option<u64>,
-    /// Memory that the donor's data took when it was first read, bytes.
+    /// The memory that the donor's data used when the donor was first queried, in bytes.
     pub(super) donor_bytes: u64,
-    /// When the store was told to copy.
+    /// When the store was told to copy the donor.
     pub(super) copies_since: Option<Timestamp>,
-    /// [`ReplicaLink::copies`](crate::ReplicaLink::copies) when the store was first seen copying,
-    /// or seen starting another full sync after the link had been up.
+    /// The count of full syncs ([`ReplicaLink::copies`](crate::ReplicaLink::copies)) when the
+    /// current transfer was first seen. It reveals how often the store restarts the transfer, and
+    /// is reset once the link is up.
     pub(super) copies_before: Option<u64>,
     /// The timeout for a copy without progress. It is longer after the store has stopped answering.
     pub(super) stall_timeout: Duration,
-    /// When the donor or its stream was last seen.
+    /// When the donor last answered, or its replication stream was last seen working.
     pub(super) donor_seen: Timestamp,
     /// Whether the replication link has been up, so that it can resume after a break.
     pub(super) followed: bool,
-    /// Since when the engine can connect to the store's socket, in the current cut.
+    /// Since when the engine can connect to the store's socket, in the current attempt to switch to
+    /// live writes (the cut).
     pub(super) exposed_at: Option<Timestamp>,
     pub(super) cuts: u32,
-    /// Why the last cut failed, unless it only timed out.
+    /// Why the last attempt to switch to live writes failed, unless it only timed out.
     pub(super) trouble: Option<(&'static str, String)>,
     /// The nodes that did not know this node's address at the last check.
     pub(super) unaware: Vec<String>,
     /// Whether all nodes know this node's address, or the wait for them has timed out.
     pub(super) introduced: bool,
-    /// Whether the cut must be plain (inexact), because the donor's engine does not number its
-    /// writes.
+    /// Whether the switch to live writes must do without sequence numbers, because the donor's
+    /// engine has none. Some writes may then be applied twice.
     pub(super) plain: bool,
     /// Whether this node's files may have acknowledged writes that the donor does not have.
     pub(super) is_ahead: bool,
@@ -66,17 +69,17 @@ pub(crate) struct WarmUp {
     pub(super) is_partial: bool,
     /// The store's count of rejected replicated commands when the copy began.
     pub(super) rejected_effects: u64,
-    /// In a classical (leaderless) ring, which writes the node's own data holds.
+    /// In a leaderless ring, which writes the node's own data holds.
     pub(super) own_account: Option<Box<Account>>,
-    /// The operator's order to renew (resync) this node, if the order lists this donor.
+    /// The operator's instruction to resync this node, if that instruction lists this donor.
     pub(super) order: Option<Box<RenewalOrder>>,
     pub(super) step: Step,
 }
 
 impl WarmUp {
     pub(crate) fn advance(&mut self, cx: &mut Context) -> Outcome {
-        // The node is held out of service while its replicas accept writes, so the copy would be
-        // stale at once.
+        // Abort if the node is kept out of service while its replicas accept writes, because the
+        // copy would be stale at once.
         if let Some((_, why)) = cx.hold_why().filter(|_| cx.is_held_alone()) {
             return Outcome::Abort(reason::HELD, format!("the copy is aborted: {why}"));
         }
@@ -169,7 +172,8 @@ impl WarmUp {
         }
     }
 
-    /// The engine has exited and lost the writes that it had buffered, so a running cut fails.
+    /// Handles the exit of the engine. A running switch to live writes (a cut) fails, because the
+    /// writes that the engine had buffered are lost.
     pub(crate) fn handle_engine_exit(&self) -> Outcome {
         match self.step.cut_until() {
             Some(_) => Outcome::CutFailed,
@@ -235,11 +239,13 @@ pub(super) fn ask(cx: &mut Context, command: Command) -> Outcome {
 pub(crate) enum Step {
     /// The node queries the donor, to check that it agrees to a copy.
     Connect,
-    /// Instead of all further steps, the store resumes from its own files.
+    /// The node resumes from its own files, and fetches only the writes that it has missed. This
+    /// replaces all further steps.
     Resume {
         is_asked: bool,
     },
-    /// In place of all further steps, the node serves its own data without a log.
+    /// In a leaderless ring, the node returns to service with its own data. This replaces all
+    /// further steps.
     Rejoin(Box<Rejoin>),
     /// The store becomes a replica of the donor.
     Attach,
@@ -251,13 +257,14 @@ pub(crate) enum Step {
         since: Timestamp,
         read_at: Timestamp,
     },
-    /// The other nodes must learn this node's address. Their engines do not notice that writes to
-    /// the old address are lost.
+    /// The node waits until the other nodes know its address. Their engines do not notice that
+    /// writes to its old address are lost.
     Introduce {
         since: Timestamp,
         ask_at: Timestamp,
     },
-    /// The engine is told to buffer incoming writes.
+    /// The engine is told to buffer incoming writes. This begins the *cut*, the switch from the
+    /// donor's stream to live writes.
     Hold {
         until: Timestamp,
     },
@@ -267,12 +274,14 @@ pub(crate) enum Step {
     ReadCut {
         until: Timestamp,
     },
-    /// Checks that the engine's buffered writes follow the cut point without a gap.
+    /// Checks that the engine has buffered every write after the *cut point*, the offset at which
+    /// the store will leave the donor's stream.
     Check {
         until: Timestamp,
         cut: Box<CutPoint>,
     },
-    /// There is still a gap, so a later cut point is requested at `at`.
+    /// The engine has not buffered all of those writes, so the node requests a later cut point at
+    /// `at`.
     Again {
         until: Timestamp,
         at: Timestamp,
@@ -288,13 +297,14 @@ pub(crate) enum Step {
         until: Timestamp,
         cut: Box<CutPoint>,
     },
-    /// Plain cut: writes have been buffered since `held_at`, and the donor is queried for the first
-    /// time.
+    /// In a cut without sequence numbers, the node queries the donor for the first time. The engine
+    /// has been buffering writes since `held_at`.
     First {
         until: Timestamp,
         held_at: Timestamp,
     },
-    /// Plain cut: the donor is queried again, once the writes in flight have reached it.
+    /// In a cut without sequence numbers, the node queries the donor again, once the writes in
+    /// flight have reached the donor.
     Second {
         until: Timestamp,
         read_at: Timestamp,
@@ -303,13 +313,14 @@ pub(crate) enum Step {
         until: Timestamp,
         target: u64,
     },
-    /// The store becomes a primary. `cut` is the point at which it stopped following the donor, if
+    /// The store stops replicating from the donor. `cut` is the exact point at which it stops, if
     /// that is known.
     Detach {
         until: Timestamp,
         cut: Option<Box<CutPoint>>,
     },
-    /// A store without a replication stream is copied key by key, after the cut.
+    /// A store without a replication stream copies the donor key by key, while it already gets live
+    /// writes.
     Fill(FillStep),
 }
 
@@ -329,12 +340,13 @@ impl Step {
         }
     }
 
-    /// Whether the engine was seen to buffer writes.
+    /// Whether the engine has been seen to buffer writes in this step or an earlier one.
     pub(super) fn holds_writes(&self) -> bool {
         self.cut_until().is_some() && !matches!(self, Self::Hold { .. })
     }
 
-    /// The deadline until which the engine may buffer writes; `None` outside a cut.
+    /// The deadline until which the engine may buffer writes; `None` unless the node is switching
+    /// to live writes (the cut).
     pub(super) fn cut_until(&self) -> Option<Timestamp> {
         match self {
             Self::Hold { until }

@@ -1,5 +1,5 @@
-//! A full sync from the donor: its progress, and whether it continues, starts over, is aborted, or
-//! has caught up far enough for the cut-over.
+//! Watches the store's full sync from the donor. Decides whether the sync continues, starts over,
+//! is aborted, or has caught up far enough for the *cut*, the switch to live writes.
 
 use std::time::Duration;
 
@@ -26,29 +26,29 @@ const DONOR_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A copy without progress for this long is aborted.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// The stall timeout while the store does not answer. A store with data first flushes it, and some
-/// stores are unresponsive during that time. With a shorter timeout, every attempt would fail at
-/// that point.
+/// Replaces `STALL_TIMEOUT` while the store does not answer. A store first flushes its old data,
+/// and some stores are unresponsive during that time. With a shorter timeout, every attempt would
+/// fail at that point.
 const UNRESPONSIVE_STALL_TIMEOUT: Duration = Duration::from_mins(2);
-/// How long a broken stream gets to resume. Resuming costs the donor nothing, whereas the next
-/// donor would have to send everything.
+/// How long a broken replication stream gets to resume before the node tries another donor.
+/// Resuming costs the donor nothing, whereas the next donor would have to send everything.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How many times a store may restart the full sync in one attempt. A store with too little space
 /// for the copy would retry for ever.
 const COPIES: u64 = 2;
 
-/// The replication lag at which the cut begins. The remaining bytes arrive while the engine buffers
-/// writes.
+/// The replication lag at which the switch to live writes (the cut) begins. The remaining bytes
+/// arrive while the engine buffers writes.
 const NEAR_BYTES: u64 = 1 << 20;
 /// The assumed size of a record, for stores whose replication offsets count records instead of
 /// bytes.
 const RECORD_BYTES: u64 = 512;
-/// After following for this long, the cut is tried at any lag. Under constant writes, some lag
-/// always remains.
+/// After the store has followed the donor's stream for this long, the node tries the cut at any
+/// lag. Under constant writes, some lag always remains.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl WarmUp {
-    /// The donor's store has answered.
+    /// Handles the answer of the donor's store to a query, in any step of the warm-up.
     pub(crate) fn handle_donor(
         &mut self,
         cx: &mut Context,
@@ -97,8 +97,8 @@ impl WarmUp {
                     self.begin_transfer(cx.now);
                     return Outcome::Advance(Step::Copy);
                 }
-                // A Redis replica starts its handshake with `PING`, and retries for ever if that
-                // returns an error. So fail here at once.
+                // Fail at once if the donor answers `MISCONF`. A Redis replica starts its handshake
+                // with `PING`, and would retry for ever on that error.
                 let refusal = donor.refuses.as_ref();
                 if let Some(error) = refusal.filter(|it| it.starts_with("MISCONF")) {
                     let why = format!(
@@ -151,8 +151,8 @@ impl WarmUp {
                        because its buffer for new writes overflowed, give both more memory";
             return Outcome::Fail(reason::COPY_NOT_TAKEN, why.to_owned());
         }
-        // A store's memory use also varies while its donor refuses it. That must not count as
-        // progress.
+        // Count a change in memory use as progress only while the store receives data. Its memory
+        // use also varies while the donor refuses it.
         let receives = link.up || link.copying || info.facts.loading;
         let memory = if receives {
             info.facts.used_memory_bytes
@@ -186,7 +186,7 @@ impl WarmUp {
         match cx.store.fresh().and_then(|info| info.link) {
             None => return Outcome::Stay,
             Some(link) if !link.up => {
-                // The store reconnects on its own, and the step `Copy` watches that.
+                // Go back to the step `Copy`, which waits for the store to reconnect on its own.
                 self.progress.at = cx.now;
                 return Outcome::Advance(Step::Copy);
             }
@@ -202,7 +202,7 @@ impl WarmUp {
         elapsed(cx.now, self.donor_seen) < RECONNECT_TIMEOUT
     }
 
-    /// The donor's sidecar refused or was unreachable.
+    /// Handles a donor whose sidecar refused the replication or was unreachable.
     pub(crate) fn handle_refusal(&self, cx: &Context, donor: &str, why: String) -> Outcome {
         let may_resume = self.followed && self.has_just_seen_donor(cx);
         let has_left = matches!(self.step, Step::Detach { .. });
@@ -226,8 +226,8 @@ impl WarmUp {
         let mut lag = donor.offset.saturating_sub(link.offset);
         if !cx.desired.store_has(Ability::RedisReplication) {
             lag = lag.saturating_mul(RECORD_BYTES);
-            // The donor's log is on disk and may hold hours of writes. So the timeout for following
-            // restarts as long as the lag keeps shrinking.
+            // Restart `FOLLOW_TIMEOUT` as long as the lag keeps shrinking. With this kind of store,
+            // the donor's log is on disk and may hold hours of writes.
             if lag > NEAR_BYTES && self.least_lag.is_none_or(|least| lag < least) {
                 (self.lag, self.least_lag) = (Some(lag), Some(lag));
                 return follow_on(cx, cx.now);
@@ -278,23 +278,23 @@ impl WarmUp {
     }
 }
 
-/// Keeps following the stream, and queries the donor again after an interval.
+/// Keeps following the donor's replication stream, and queries the donor again after an interval.
 pub(super) fn follow_on(cx: &Context, since: Timestamp) -> Outcome {
     Outcome::Advance(Step::follow(since, after(cx.now, DONOR_POLL_INTERVAL)))
 }
 
-/// Whether the store already replicates this donor's history, as ordered before a sidecar
-/// restart. Then the copy continues: donor and store agree on an offset or on a full copy, and
-/// the cut checks history, offset and keys. After any failure seen by this sidecar, the copy
-/// starts over, because it may be wrong.
+/// Whether the store already replicates from this donor, because the sidecar told it to before the
+/// sidecar restarted. The copy can then continue. Donor and store agree on a partial or a full
+/// resync, and the end of the warm-up checks the replication id, the offset and the key count. If
+/// this sidecar has seen any failure, the copy may be wrong, and starts over instead.
 fn follows_already(cx: &Context, prover: &Prover, donor: &DonorObservation) -> bool {
     let fresh = cx.store.fresh().filter(|_| prover.failure().is_none());
     fresh.is_some_and(|info| info.link.is_some() && info.replication_id == donor.replication_id)
 }
 
-/// Forgets which writes the files held, once a copy has replaced them. A donor may send a
-/// checkpoint that is older than those files, and a recovery must then not credit this node with
-/// its earlier writes.
+/// Forgets which writes the store's files held, once a copy has replaced them. A donor may send a
+/// snapshot that is older than those files. A later recovery must then not assume that this node
+/// still has its earlier writes.
 fn track_replaced_files(cx: &mut Context) {
     let store = cx.store.fresh();
     let is_replaced =
@@ -307,7 +307,8 @@ fn track_replaced_files(cx: &mut Context) {
 /// Estimates the length of a copy when the donor does not send it. The ratio of bytes received to
 /// memory used so far is extrapolated to the size of the donor's data.
 fn copy_estimate(done: u64, own: u64, donor: u64) -> Option<u64> {
-    /// Below 1/`SHARE` of the donor's data, the store's own overhead would dominate the estimate.
+    /// The estimate is extrapolated only once the store has 1/`SHARE` of the donor's data. Before
+    /// that, the store's own memory overhead would dominate it.
     const SHARE: u64 = 20;
     if donor == 0 {
         return None;
@@ -319,9 +320,10 @@ fn copy_estimate(done: u64, own: u64, donor: u64) -> Option<u64> {
     u64::try_from(total).ok()
 }
 
-/// Whether a donor may never get committed writes that this node's store still has. If the ring
-/// switched to leaderless replication after such a copy, most replicas would be missing those
-/// writes, and would outvote them.
+/// Whether this node's store has committed writes that the donor is missing and may never get,
+/// because it has no leader. Copying that donor is risky. If the ring then switched to leaderless
+/// replication, most replicas would be missing those writes, and a vote among the replicas would
+/// discard them.
 fn lacks_commits(cx: &Context, donor: &DonorObservation) -> bool {
     let own = cx.order_facts().and_then(|it| it.position);
     let theirs = donor.order.as_ref().filter(|it| !it.majority);
@@ -336,7 +338,8 @@ mod tests {
 
     #[test]
     fn the_length_of_a_copy_is_estimated_from_used_memory() {
-        // Bytes received, this store's memory, the donor's data.
+        // Each input is the bytes received, this store's memory use, and the size of the donor's
+        // data.
         let table = [
             ((0, 0, 0), None),
             ((0, 900, 1000), Some(1000)),

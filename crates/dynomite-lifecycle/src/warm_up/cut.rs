@@ -1,5 +1,5 @@
-//! The *cut*: the cut-over from copying to live writes that ends a warm-up, with deduplication by
-//! sequence numbers.
+//! Performs the *cut*, the cutover from copying a donor to applying live writes, which ends a
+//! warm-up. Sequence numbers keep writes from being applied twice.
 //!
 //! The engine buffers (*holds*) incoming writes. The store catches up to a fixed point in its
 //! donor's stream, and then becomes a primary.
@@ -12,14 +12,15 @@
 //! ```
 //!
 //! The *exact* cut needs engines that number their writes. The donor reports an offset of its
-//! stream, and the writes that it had executed by then. The tunnel forwards the stream up to that
+//! stream, and the writes that it had executed by then. The sidecar forwards the stream up to that
 //! offset, so the copy has exactly those writes. The engine began to buffer (*capture*) writes
 //! before that point, so it has every later write. It drops the earlier writes by their numbers. So
 //! each write is applied once.
 //!
-//! For example, the engine has captured a coordinator's writes 8 to 12, and the donor's cut has the
-//! writes up to 10. The engine drops 8 to 10, and applies 11 and 12. A cut that ends at 6 would
-//! lose write 7, so the node asks for a later cut.
+//! Each *coordinator* (a node that receives clients' writes) numbers its own writes. For example,
+//! the engine has captured a coordinator's writes 8 to 12, and the donor's cut ends at write 10.
+//! The engine drops 8 to 10, and applies 11 and 12. A cut that ends at 6 would lose write 7, so the
+//! node asks for a later cut.
 //!
 //! If the token has a leader, the donor also reports its position in the leader's log. The store
 //! then replicates from its own engine, which gets the later entries from the leader.
@@ -50,51 +51,54 @@ use crate::time::{after, elapsed};
 /// The delay between starting to buffer writes and the last query of the donor. By then, the donor
 /// has every write that this node refused before it started buffering.
 pub(super) const IN_FLIGHT_DELAY: Duration = Duration::from_millis(200);
-/// The delay before the donor is asked for a later cut point. Coordinators send their latest
-/// sequence number ten times a second while a node is not NORMAL.
+/// The delay before the donor is asked for a later cut point (the offset at which the copy ends).
+/// It is short because the other nodes send their latest sequence numbers ten times a second while
+/// this node does not serve.
 const LATER_CUT_DELAY: Duration = Duration::from_millis(50);
-/// The extra time that the engine gets to resume after the cut. That is safe, because the engine
-/// either keeps the buffered writes, or reports their loss.
+/// The extra time that the engine gets to apply its buffered writes after the switch to live writes
+/// (the cut). That is safe, because the engine either keeps those writes, or reports their loss.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The timeout of a cut with a donor in another datacenter, which takes several round trips. No
-/// client waits for it: the writes after the cut come from the home's log.
+/// client waits for such a cut, because the later writes come from the home's log.
 const REMOTE_CUT_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// How many cuts use the shortest timeout before longer timeouts are tried. The first cuts may have
-/// failed only because of a brief load spike.
+/// How many attempts at the cut use the shortest timeout before longer timeouts are tried. The
+/// first attempts may have failed only because of a brief load spike.
 const SHORT_CUTS: u32 = 5;
 /// How long Netflix's engine may take to reconnect to the store. It tries once a second, and
 /// buffers no writes while it is not connected.
 const RECONNECT_DELAY: Duration = Duration::from_millis(1500);
-/// The most cuts with one donor if they only time out. The last cut gets the longest timeout.
+/// The most attempts at the cut (the switch to live writes) with one donor, if they only time out.
+/// The last attempt gets the longest timeout.
 const CUTS_LIMIT: u32 = SHORT_CUTS + 3;
-/// The most cuts if they fail for a cause that another donor would not fix.
+/// The most attempts at the cut, if they fail for a cause that another donor would not fix.
 const TROUBLED_CUTS_LIMIT: u32 = 30;
 /// The backoff after a failed cut. It doubles while the cause persists.
 const CUT_BACKOFF: Duration = Duration::from_secs(1);
-/// The backoff after a cut with the shortest timeout. All of these short cuts together take no
-/// longer than one normal backoff and one long cut.
+/// The backoff after a failed cut that had the shortest timeout. All such attempts together take no
+/// longer than one `CUT_BACKOFF` and one cut with a long timeout.
 const SHORT_CUT_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_CUT_BACKOFF: Duration = Duration::from_secs(10);
-/// This long after its timeout, an engine without numbered writes has certainly dropped the writes
-/// that it buffered in a failed cut.
+/// An engine without sequence numbers drops the writes that it buffered in a failed cut when they
+/// time out. This margin after its timeout makes sure that they are gone.
 const DROP_MARGIN: Duration = Duration::from_secs(1);
 
-/// This many attempts fail because the store rejected a replicated command. After that the copy is
-/// accepted anyway, because clients may be sending that command all the time. The comparison of
-/// replicas after the copy repairs the affected keys.
+/// How many warm-up attempts may fail because the store rejected a replicated command. After that
+/// the node accepts the copy anyway, because clients may be sending that command all the time. A
+/// later comparison of the replicas repairs the affected keys.
 const REJECTED_COPIES: u32 = 3;
 
-/// How long engines without numbered writes get to learn this node's address. Netflix's engines
-/// read their seeds every 30 s.
+/// How long other engines get to learn this node's address, if writes have no sequence numbers.
+/// Netflix's engines reload their peers' addresses every 30 s.
 const INTRODUCE_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// The interval between checks of whether the peers know this node's address.
 const INTRODUCE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl WarmUp {
-    /// The next step of a copy that is close enough to its donor for the cut.
+    /// The first step of the switch to live writes (the cut), for a copy that is close enough to
+    /// its donor.
     pub(super) fn begin_cut(&self, cx: &Context) -> Step {
         if self.donor.remote.is_some() {
             return Step::Hold {
@@ -140,8 +144,9 @@ impl WarmUp {
     }
 
     fn hold_writes(&mut self, cx: &mut Context, until: Timestamp) -> Outcome {
-        // The engine needs the store's socket before it releases the buffered writes. Exposing it
-        // is safe: a replica refuses writes, and the engine refuses reads in this state.
+        // Let the engine connect to the store now, because it must be connected before it applies
+        // the buffered writes. That is safe, because a Redis replica refuses writes, and the engine
+        // refuses reads in this state.
         if !cx.outbox.is_exposed() {
             return ask(cx, Command::Expose);
         }
@@ -187,8 +192,9 @@ impl WarmUp {
             return Outcome::Stay;
         };
         if info.facts.role == StoreRole::Replica {
-            // If the token has a leader, the store stays a replica, of its own engine. As a primary
-            // it would expire keys by its own clock, outside the leader's log.
+            // If the token has a leader, make the store a replica of its own engine, and not a
+            // primary. As a primary it would expire keys by its own clock, outside the leader's
+            // log.
             let is_ordered = cut.is_some_and(|cut| cut.received.position.is_some());
             let command = if is_ordered {
                 Command::FollowFeed
@@ -226,7 +232,8 @@ impl WarmUp {
         Outcome::Copied(OpeningCause::Copy { resume_by, commit }, is_exact)
     }
 
-    /// Handles the donor's cut point, or the reason why the donor cannot provide it.
+    /// Handles the donor's cut point (the offset at which the copy ends), or the reason why the
+    /// donor cannot provide it.
     pub(crate) fn handle_cut(&mut self, answer: CutObservation) -> Outcome {
         let Step::ReadCut { until } = self.step else {
             return Outcome::Stay;
@@ -254,8 +261,8 @@ impl WarmUp {
         }
     }
 
-    /// Schedules a request for a later cut point. Until then the engine keeps buffering writes, and
-    /// the donor's stream continues.
+    /// Schedules a request for a later cut point (the offset at which the copy ends). Until then
+    /// the engine keeps buffering writes, and the donor's stream continues.
     pub(super) fn ask_for_later_cut(
         &mut self,
         cx: &mut Context,
@@ -268,16 +275,16 @@ impl WarmUp {
         Outcome::Advance(Step::Again { until, at })
     }
 
-    /// Whether a cut has failed because it has timed out, or the engine has stopped buffering
-    /// writes.
+    /// Whether the switch to live writes (the cut) has failed, because it has timed out or the
+    /// engine has stopped buffering writes.
     pub(super) fn hold_has_ended(&self, cx: &Context) -> bool {
         let released = matches!(cx.engine_state(), Some(it) if it != EngineState::WritesOnly);
         let is_late = self.step.cut_until().is_some_and(|until| until <= cx.now);
         is_late || (self.step.holds_writes() && released)
     }
 
-    /// Goes back to following the donor after a failed cut. If no further cut is allowed, returns
-    /// why this donor is abandoned.
+    /// Goes back to following the donor's stream after a failed cut. If no further attempt is
+    /// allowed, returns why the node abandons this donor.
     pub(super) fn undo_cut(&mut self, cx: &mut Context) -> Option<Why> {
         cx.outbox.withdraw();
         cx.outbox.abandon();
@@ -297,8 +304,9 @@ impl WarmUp {
         let pause = if cx.numbers_writes() {
             pause
         } else {
-            // An engine without numbered writes keeps the buffered writes until its timeout. Wait
-            // for that, or it would apply them over newer writes after the next cut.
+            // Wait until an engine without sequence numbers has dropped its buffered writes, which
+            // it does at its timeout. Otherwise it would apply them over newer writes after the
+            // next attempt.
             let timeout = cx.desired.get().map_or(0, |d| d.engine.timeout_ms);
             Duration::from_millis(timeout.into()) + DROP_MARGIN
         };
@@ -313,7 +321,8 @@ impl WarmUp {
         Some((reason, format!("{cuts} times: {why}")))
     }
 
-    /// Handles the names of the nodes that do not know this node's address.
+    /// Handles the answer to `Command::AskPeers`. `unaware` lists the nodes that do not know this
+    /// node's address.
     pub(crate) fn handle_peers(&mut self, cx: &mut Context, unaware: Vec<String>) -> Outcome {
         let Step::Introduce { since, .. } = self.step else {
             return Outcome::Stay;
@@ -332,7 +341,8 @@ impl WarmUp {
             );
             cx.warn(reason::NOT_INTRODUCED, message);
         }
-        // Catch up again first: the donor has accepted more writes meanwhile.
+        // Catch up again before the switch to live writes, because the donor has accepted more
+        // writes meanwhile.
         Outcome::Advance(Step::follow(cx.now, cx.now))
     }
 }
@@ -355,7 +365,8 @@ fn catch_up(cx: &Context, until: Timestamp, cut: Box<CutPoint>) -> Outcome {
     if link.offset < cut.offset {
         return Outcome::Stay;
     }
-    // A donor whose engine does not support multiple databases counts only the keys in database 0.
+    // Accept either key count. A donor whose engine does not support multiple databases counts only
+    // the keys in database 0.
     let in_zero = info.facts.keys.saturating_sub(info.facts.other_keys);
     if ![info.facts.keys, in_zero].contains(&cut.keys) && cx.desired.store_has(Ability::KeyCount) {
         let why = format!(
@@ -367,16 +378,18 @@ fn catch_up(cx: &Context, until: Timestamp, cut: Box<CutPoint>) -> Outcome {
     leave(cx, until, Some(cut))
 }
 
-/// The copy has reached the cut point and detaches from its donor. That cannot be undone, so the
-/// deadline is extended: buffering writes for longer costs less than a new copy.
+/// Detaches the store from its donor, once the copy has reached the offset at which live writes
+/// take over. That cannot be undone, so this also extends the deadline. Buffering writes for longer
+/// costs less than a new copy.
 fn leave(cx: &Context, until: Timestamp, cut: Option<Box<CutPoint>>) -> Outcome {
     let until = after(until, hold_limit(cx, u32::MAX) / 2);
     Outcome::Advance(Step::Detach { until, cut })
 }
 
-/// How long writes may be buffered, after `cuts` failed cuts. The plain cut waits for writes in
-/// flight, so it starts with a longer timeout. An engine without numbered writes gets the longest
-/// timeout at once, because each of its failed cuts needs a long backoff.
+/// How long the engine may buffer writes in the next switch to live writes (cut), after `cuts`
+/// failed attempts. A cut that is not `exact` waits for writes in flight, so it starts with a
+/// longer timeout. An engine without sequence numbers gets the longest timeout at once, because
+/// each of its failed attempts needs a long backoff.
 fn hold_for_cut(cx: &Context, cuts: u32, exact: bool) -> Duration {
     if cx.numbers_writes() {
         let long_cuts = (cuts + 1).saturating_sub(SHORT_CUTS);

@@ -1,4 +1,5 @@
-//! Tracks which database each effect applies to.
+//! Tracks which Redis database each effect (a command in the store's replication stream) applies
+//! to.
 
 use bytes::Bytes;
 use dynomite_protocol::database::StoreDatabase;
@@ -7,14 +8,14 @@ use dynomite_protocol::resp::{Request, write};
 use crate::command;
 use crate::store::commands;
 
-/// Every log entry begins and ends in database 0.
+/// The command `SELECT 0`. Every log entry begins and ends with database 0 selected.
 pub(super) const SELECT_ZERO: &[u8] = b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n";
 
 pub(super) fn select(database: StoreDatabase) -> Bytes {
     write::strings_reply(["SELECT", &database.to_string()])
 }
 
-/// Commands that execute `command` in a database, and end in database 0.
+/// Wraps `command` so that it runs in `database`, and so that database 0 is selected afterwards.
 pub(super) fn within(database: StoreDatabase, command: Bytes) -> Bytes {
     if database == StoreDatabase::ZERO {
         return command;
@@ -31,12 +32,13 @@ fn number_at(effect: &Request, at: usize) -> StoreDatabase {
     StoreDatabase(number.unwrap_or(u32::MAX))
 }
 
-/// The database that a `SELECT` chooses; `None` for any other effect.
+/// The database that a `SELECT` chooses; `None` for any other command.
 pub(super) fn selected_by(effect: &Request) -> Option<StoreDatabase> {
     effect.arg_is(0, "select").then(|| number_at(effect, 1))
 }
 
-/// Each effect other than `SELECT`, with its database.
+/// Iterates over the replicated commands in `effects`, each with the database that it applies to.
+/// Leaves out the `SELECT` commands.
 pub(super) fn located(effects: &[u8]) -> impl Iterator<Item = (StoreDatabase, Request)> + use<> {
     let mut database = StoreDatabase::ZERO;
     commands(effects).filter_map(move |effect| {

@@ -1,4 +1,5 @@
-//! The keys that an effect changes, without the keys that it only reads.
+//! Finds the keys that a replicated command (an *effect*) changes, as opposed to the keys that it
+//! only reads.
 
 use dynomite_protocol::database::Database;
 use dynomite_protocol::resp::Request;
@@ -9,14 +10,14 @@ use crate::command;
 use crate::store::is_any;
 use crate::store::own::WrittenKeys;
 
-/// Adds the keys that an effect changes to `written`. `database` is `None` for a database that no
-/// client can select.
+/// Adds the keys that a replicated command changes to `written`. `database` is `None` for a
+/// database that no client can select.
 pub(super) fn note(database: Option<Database>, effect: &Request, written: &mut WrittenKeys) {
     if effect.arg_is(0, "flushall") {
         return written.add_all();
     }
     let Some(database) = database else { return };
-    // Fast path for the most frequent effect.
+    // Fast path for the most frequent command.
     if effect.arg_is(0, "set") {
         return written.add_in(database, effect.arg(1));
     }
@@ -36,16 +37,17 @@ pub(super) fn note(database: Option<Database>, effect: &Request, written: &mut W
     }
 }
 
-/// Narrows `places`, the argument positions of all keys of an effect, to the keys that the effect
-/// changes.
+/// Takes the argument positions of all keys of a replicated command (`places`), and returns the
+/// positions of the keys that the command changes.
 pub(super) fn changed_places<'a>(effect: &Request, places: &'a [usize]) -> &'a [usize] {
     let name = || command::lookup(effect.arg(0)).map_or("", |it| it.name);
     match places {
-        // `PFCOUNT` and `PFMERGE` do not change the counts of the keys that they read.
+        // `PFCOUNT` and `PFMERGE` may touch the keys that they read. Leave those keys out, because
+        // their counts do not change.
         _ if effect.arg_is(0, "pfcount") => &[],
         [] | [_] => places,
         _ if effect.arg_is(0, "pfmerge") => &places[..1],
-        // Of several `STORE` options, a store executes the last.
+        // Take the last key, because a store executes only the last of several `STORE` options.
         _ if is_any(effect, &["georadius", "georadiusbymember", "sort"]) => {
             &places[places.len() - 1..]
         }
@@ -57,7 +59,7 @@ pub(super) fn changed_places<'a>(effect: &Request, places: &'a [usize]) -> &'a [
 mod tests {
     use super::*;
 
-    /// The keys of a database that an effect in database 0 writes.
+    /// The keys in `database` that the command `effect` writes when it runs in database 0.
     fn written_by(effect: &str, database: u8) -> String {
         let effect = Request::from_args(&effect.split(' ').collect::<Vec<_>>());
         let (database, mut written) = (Database::new(database).unwrap(), WrittenKeys::default());

@@ -1,5 +1,6 @@
-//! Reads the replication stream of the leader's store, and splits it at the markers that the leader
-//! publishes after each batch of requests.
+//! Reads the replicated commands (*effects*) from the replication stream of the leader's store.
+//! After each batch of requests, the leader publishes a *marker* message in its store. This module
+//! splits the stream at these markers.
 
 use std::collections::VecDeque;
 
@@ -24,26 +25,28 @@ use crate::store::own::limits::MESSAGE_BYTES;
 pub(super) struct EffectStream {
     inbox: BytesMut,
     parser: RequestParser,
-    /// Whether the store has answered `+CONTINUE`.
+    /// Whether the store has accepted `PSYNC` with `+CONTINUE`, so that the stream has started.
     flows: bool,
     /// The store's replication offset after the last complete command.
     offset: u64,
-    /// Whether the store replicates relative TTLs, as stores before Redis 7 do. They must be made
-    /// absolute, or a follower's lag would extend them.
+    /// Whether the store replicates relative TTLs, as stores before Redis 7 do. The engine then
+    /// makes them absolute, because a follower's lag would otherwise extend them.
     has_relative_times: bool,
-    /// The commands since the last marker.
+    /// The commands that have arrived since the last marker, which ended the previous batch.
     open: BytesMut,
     claims: StreamClaims,
     corrector: Corrector,
     in_transaction: bool,
-    /// Whether a `FLUSHALL` has arrived, which also deletes the key with the applied position.
+    /// Whether a `FLUSHALL` has arrived. That command also deletes the key in which the engine
+    /// saves the store's applied log position.
     has_flushed: bool,
-    /// The store's number for the database of the next effect.
+    /// The database that the next command in the stream applies to, in the store's numbering.
     database: StoreDatabase,
-    /// The database that is selected at the end of `open`. A `SELECT` is added only before a real
-    /// effect, so that a batch of reads stays empty.
+    /// The database that is selected at the end of `open`. A `SELECT` is added to `open` only when
+    /// another command follows it, so that a batch of reads stays empty.
     open_database: StoreDatabase,
-    /// The effects of each batch whose marker has arrived.
+    /// The replicated commands of each complete batch. A batch is complete when its marker has
+    /// arrived.
     marked: VecDeque<Bytes>,
     written: WrittenKeys,
 }
@@ -160,19 +163,20 @@ impl EffectStream {
         }
     }
 
-    /// Takes the effects that no request has caused: expiries and evictions.
+    /// Takes the replicated commands that no request has caused, which are expiries and evictions.
     pub(super) fn take_unmarked(&mut self) -> Option<Bytes> {
         self.corrector.note_unrequested();
         (!self.open.is_empty() && !self.in_transaction).then(|| self.seal())
     }
 
-    /// Bytes of the effects whose marker has not arrived yet.
+    /// The size in bytes of the replicated commands whose batch is not complete yet.
     pub(super) fn open_bytes(&self) -> usize {
         self.open.len() + self.inbox.len()
     }
 
     fn seal(&mut self) -> Bytes {
-        // The next entry is usually about as long as this entry.
+        // Reserve as much space as this log entry needed, because the next entry is usually about
+        // as long.
         let next = BytesMut::with_capacity(self.open.len().min(MESSAGE_BYTES));
         if std::mem::take(&mut self.open_database) != StoreDatabase::ZERO {
             self.open.extend_from_slice(SELECT_ZERO);

@@ -1,4 +1,5 @@
-//! Reads the commands in a log entry: finds their keys, and shifts their expiry times.
+//! Reads the replicated commands (*effects*) in a log entry, to find their keys and to shift their
+//! expiry times.
 
 use std::collections::BTreeSet;
 
@@ -15,13 +16,13 @@ use super::{infallible, rejection, strays};
 use crate::command;
 use crate::store::{commands, is_any};
 
-/// A pseudo-key that stands for all function libraries, so that a repair can treat them like the
-/// value of a key.
+/// A pseudo-key that stands for all function libraries. When the leader repairs a follower by
+/// sending it the values of keys, the libraries can then be sent like any other key.
 pub(super) const LIBRARIES: &[u8] = b"\0dynomite:libraries";
 
 pub(super) const FLUSHES: &[&str] = &["flushall", "flushdb"];
 
-/// The commands of Redis and Valkey.
+/// Interprets log entries that consist of Redis or Valkey commands.
 #[derive(Debug)]
 pub(super) struct Commands;
 
@@ -38,8 +39,9 @@ impl EffectFormat for Commands {
                     continue;
                 }
                 if effect.arg_is(0, "exec") {
-                    // Treat this as a transaction even without a `MULTI`, which an entry of an
-                    // older release may omit. No unit may be empty.
+                    // Treat an `EXEC` as a transaction even without a `MULTI`, which an older
+                    // release may have left out of the entry. Otherwise this unit could have no
+                    // commands.
                     is_transaction = true;
                     break;
                 }
@@ -71,7 +73,8 @@ impl EffectFormat for Commands {
         let written = located(&unit.commands.concat()).flat_map(|(database, effect)| {
             let (keys, places) = (keys_of(database, &effect), key_places(&effect));
             let changed = BTreeSet::from_iter(changed_places(&effect, &places).to_vec());
-            // `MOVE` has one key argument but two keys, one in each database.
+            // Keep a key that has no argument position. `MOVE` has one key argument but writes two
+            // keys, one in each database.
             let is_read = move |at: usize| places.get(at).is_some_and(|it| !changed.contains(it));
             let keys = keys.into_iter().flatten().enumerate();
             keys.filter_map(move |(at, key)| (!is_read(at)).then(|| key.encode()))
@@ -95,12 +98,12 @@ impl EffectFormat for Commands {
         for effect in commands(effects) {
             let expiry =
                 expiry_place(&effect).and_then(|(at, unit)| Some((at, unit, effect.number(at)?)));
-            // For `RESTORE`, 0 means no TTL.
+            // Leave a time of 0 unchanged, because for `RESTORE` it means no TTL.
             let Some((at, unit, time)) = expiry.filter(|(.., time)| *time > 0) else {
                 out.extend_from_slice(effect.raw());
                 continue;
             };
-            // Rounded up, so that no key expires early.
+            // Round up, so that no key expires early.
             let ahead = ahead_ms.saturating_add(unit - 1).div_euclid(unit);
             let time = time.saturating_add(ahead).max(1).to_string();
             out.extend_from_slice(effect.with_arg(at, time.as_bytes()).raw());
@@ -139,8 +142,9 @@ impl EffectFormat for Commands {
 fn add_effect(unit: &mut Unit, database: StoreDatabase, effect: &Request) {
     match keys_of(database, effect) {
         Some(keys) => unit.keys.extend(keys.into_iter().map(QualifiedKey::encode)),
-        // The effect has a key that cannot be repaired. Force a full copy only if it moves user
-        // keys out of the engine's databases, and not for the expiry of a key that no client sees.
+        // The leader cannot repair one of this command's keys by sending its value. Force a full
+        // copy only if the command may move user keys out of the engine's reserved databases. The
+        // expiry of a key that no client sees needs no full copy.
         None => unit.unbounded |= is_any(effect, &["swapdb", "move", "copy"]),
     }
     if is_any(effect, FLUSHES) {
@@ -156,8 +160,8 @@ fn add_effect(unit: &mut Unit, database: StoreDatabase, effect: &Request) {
     unit.commands.push(effect.raw().clone());
 }
 
-/// The id that an `XADD` gives its entry. It is the first argument that looks like an id and is not
-/// the threshold of a trim.
+/// The stream id that an `XADD` gives its new entry. This is the first argument that looks like an
+/// id, apart from the threshold of `MINID`.
 fn stream_id_of(effect: &Request) -> Option<u128> {
     let is_limit = |at: usize| {
         ["minid", "=", "~"]
@@ -177,7 +181,8 @@ fn stream_id_of(effect: &Request) -> Option<u128> {
     })
 }
 
-/// The keys of an effect; `None` if a repair cannot transfer one of them.
+/// The keys of a replicated command. Returns `None` if the leader could not send one of these keys
+/// to repair a follower, for example because it is in a database that clients cannot select.
 pub(super) fn keys_of(database: StoreDatabase, effect: &Request) -> Option<Vec<QualifiedKey>> {
     let of_clients = |database: StoreDatabase, key| Some(database.for_clients()?.qualify(key));
     if effect.arg_is(0, "function") {
@@ -193,8 +198,8 @@ pub(super) fn keys_of(database: StoreDatabase, effect: &Request) -> Option<Vec<Q
             of_clients(target, key)?,
         ]);
     }
-    // Older releases identify the engine's own records by their names alone, without a database. So
-    // treat them as keys of database 0.
+    // Treat the engine's own bookkeeping keys (`DELIVERY_KEYS`) as keys of database 0, because
+    // older releases identify them by name alone, without a database.
     let name = |at| {
         let key = effect.arg(at);
         let is_record = database == StoreDatabase::RECORDS
@@ -221,13 +226,14 @@ pub(super) fn key_places(effect: &Request) -> Vec<usize> {
         Some(places) => places.into_vec(),
         None if command::is_definition(effect.arg(0)) => Vec::new(),
         None if command::is_of_module(effect.arg(0)) => (1..effect.len()).collect(),
-        // Effects that clients cannot send, such as `XCLAIM` and `HPEXPIREAT`, begin with their key.
+        // Assume that the key comes first. That is true of the commands that only a store
+        // generates, such as its `XCLAIM` and `HPEXPIREAT`.
         None => vec![1],
     }
 }
 
-/// The argument position of an effect's absolute expiry time, and its unit in milliseconds. Effects
-/// contain no relative expiry times.
+/// The argument position of a replicated command's absolute expiry time, and the unit of that time
+/// in milliseconds. Log entries contain no relative expiry times.
 pub(super) fn expiry_place(effect: &Request) -> Option<(usize, i64)> {
     let find = |from: usize, word: &str| (from..effect.len()).find(|&at| effect.arg_is(at, word));
     let option = |from: usize| {

@@ -6,9 +6,9 @@
 //! own. But its offset also advances past a command that it rejects. So an entry counts as executed
 //! only after the store's count of rejected commands has been read again.
 //!
-//! After sending a small amount of effects, the engine asks for the offset and that count together,
-//! on its command connection. The store has usually read the effects by then. Otherwise the engine
-//! sends `REPLCONF GETACK` in the feed, and asks for the count afterwards.
+//! After sending a small amount of data, the engine asks for the offset and that count together, on
+//! its command connection. The store has usually read the data by then. Otherwise the engine sends
+//! `REPLCONF GETACK` in the feed, and asks for the count afterwards.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -31,7 +31,7 @@ const ASK_OFFSET: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n"
 /// A store reads this many bytes from the feed before it serves its other connections.
 const READ_BYTES: u64 = 16 << 10;
 
-/// An incoming connection to the feed's address.
+/// An incoming connection from a store that wants to replicate from this engine.
 #[derive(Debug, Default)]
 struct Caller {
     inbox: BytesMut,
@@ -43,8 +43,8 @@ struct Caller {
 #[derive(Debug, Default)]
 pub(super) struct Feed {
     callers: BTreeMap<SessionId, Caller>,
-    /// The store's replication id, while the store should follow this engine. Only a connection
-    /// that presents this id is fed.
+    /// The store's replication id, while the store should replicate from this engine. Only a
+    /// connection that presents this id gets the log entries.
     expected: Option<Bytes>,
     store: Option<SessionId>,
     /// The offset at which `unconfirmed` begins; `None` before the store's first `PSYNC`.
@@ -195,23 +195,24 @@ impl Feed {
         }
     }
 
-    /// Whether the store's offset is past entries that have not been checked for rejections yet.
+    /// Whether the store has read entries that are not yet checked against its count of rejected
+    /// commands.
     fn has_unchecked(&self) -> bool {
         self.marks
             .front()
             .is_some_and(|(end, _)| self.start >= Some(*end))
     }
 
-    /// Counts the entries up to this offset as executed, because all rejections up to there have
-    /// been reported.
+    /// Counts the entries up to this replication offset as executed. The caller has already
+    /// reported any command that the store rejected before that offset.
     fn note_checked(&mut self, offset: u64) {
         while let Some((_, number)) = self.marks.pop_front_if(|(end, _)| *end <= offset) {
             self.applied = number;
         }
     }
 
-    /// Sends the effects of the entries up to `number`. A call without effects serves as a
-    /// keep-alive.
+    /// Sends the store the commands of the log entries up to index `number`. A call without
+    /// commands serves as a keep-alive.
     pub(super) fn send(&mut self, effects: Vec<Bytes>, number: u64, out: &mut Vec<Output>) {
         let before = self.end;
         for bytes in effects {
@@ -234,15 +235,15 @@ impl Feed {
         self.unconfirmed.push_back(bytes);
     }
 
-    /// The offset at the end of the last effects, unless the store has confirmed it or has been
-    /// asked for it with `REPLCONF GETACK`.
+    /// The replication offset at the end of the last entry that was sent. `None` if the store has
+    /// already confirmed that offset, or has been asked for it with `REPLCONF GETACK`.
     fn unasked(&self) -> Option<u64> {
         let &(end, _) = self.marks.back()?;
         (end > self.asked.max(self.start?)).then_some(end)
     }
 
-    /// Advances over entries without effects. They count as executed as soon as the earlier entries
-    /// do.
+    /// Advances to log index `number` over entries that contain no commands. They count as executed
+    /// as soon as the earlier entries do.
     pub(super) fn skip_to(&mut self, number: u64) {
         match self.marks.back_mut() {
             Some((_, last)) => *last = number,
@@ -266,7 +267,8 @@ fn to(session: SessionId, bytes: Bytes) -> Output {
     }
 }
 
-/// The executed offset in an answer to `ROLE`, if the store follows the feed at `port`.
+/// The executed replication offset in an answer to `ROLE`, if the store replicates from this
+/// engine's `port`.
 fn offset_in(role: &Bytes, port: u16) -> Option<u64> {
     let [_, _, primary, _, offset] = &reply::elements(role)?[..] else {
         return None;
@@ -289,7 +291,8 @@ impl Redis {
         }
     }
 
-    /// Handles the answer to a `ROLE` that was sent after the effects up to offset `end`.
+    /// Handles the answer to a `ROLE` that the engine sent after it had streamed entries up to
+    /// replication offset `end`.
     pub(super) fn note_offset(&mut self, links: &mut StoreLinks, end: u64, role: &Bytes) {
         let offset = links
             .feed_address()
@@ -307,7 +310,7 @@ impl Redis {
 
     pub(super) fn note_rejections(&mut self, links: &mut StoreLinks, offset: u64, info: &Info<'_>) {
         let count = rejected_effects(info);
-        // `CONFIG RESETSTAT` sets the count to 0.
+        // Do not report a change to 0, because it comes from `CONFIG RESETSTAT`.
         if std::mem::replace(&mut self.rejected_effects, count) != count && count > 0 {
             links.report(StoreEvent::Rejected);
         }
@@ -336,8 +339,8 @@ mod tests {
 
     const PORT: u16 = 7;
 
-    /// Feeds entry 1, which ends at offset 110, and answers `ROLE` and `INFO`. Returns the last
-    /// executed entry, and whether the feed has sent `REPLCONF GETACK`.
+    /// Streams entry 1, which ends at offset 110, and simulates the store's answers to `ROLE` and
+    /// `INFO`. Returns the last executed entry, and whether the engine has sent `REPLCONF GETACK`.
     fn outcome(port: u16, offset: i64, rejected: u64) -> Result<(u64, bool), String> {
         let (mut redis, mut links) = (Redis::default(), StoreLinks::default());
         links.set_feed_address((String::new(), PORT));
@@ -364,7 +367,8 @@ mod tests {
     fn an_entry_counts_after_one_exchange_only_if_the_store_has_executed_it() {
         assert_eq!(outcome(PORT, 110, 0), Ok((1, false)));
         assert!(outcome(PORT, 110, 1).is_err());
-        // The store lags, is disconnected from the feed, or replicates from another store.
+        // The entry must not count as executed if the store lags, is disconnected from the engine,
+        // or replicates from another store.
         for (port, offset) in [(PORT, 109), (PORT, -1), (PORT + 1, 110)] {
             assert_eq!(outcome(port, offset, 0), Ok((0, true)));
         }

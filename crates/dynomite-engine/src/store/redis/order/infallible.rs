@@ -1,12 +1,13 @@
-//! The allowlist of effects that always succeed, whatever their keys hold.
+//! Recognises the replicated commands (*effects*) that always succeed, whatever their keys hold.
 //!
-//! Other effects can fail: `INCR`, `HSET` and `SET .. IFEQ` on a key of another type, and `SELECT`
-//! in a store with fewer databases. The arguments are checked too, because a buggy store may leave
-//! a key out of an effect.
+//! Other commands can fail. For example, `INCR`, `HSET` and `SET .. IFEQ` fail on a key of another
+//! type, and `SELECT` fails in a store with fewer databases. The arguments are checked too, because
+//! a buggy store may replicate a command without its key.
 
 use dynomite_protocol::resp::short_length;
 
-/// Parses effects without copying, because a follower checks every entry.
+/// A parser for replicated commands. It copies nothing, because a follower runs it on every log
+/// entry.
 struct Words<'a>(&'a [u8]);
 
 impl<'a> Words<'a> {
@@ -24,7 +25,7 @@ impl<'a> Words<'a> {
         Some(word)
     }
 
-    /// The next effect's number of arguments, and its first five arguments.
+    /// Parses the next command. Returns its number of arguments, and its first five arguments.
     fn effect(&mut self) -> Option<(usize, [&'a [u8]; 5])> {
         let (count, mut first) = (self.length(b'*')?, [b"".as_slice(); 5]);
         for at in 0..count {

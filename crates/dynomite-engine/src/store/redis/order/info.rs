@@ -1,8 +1,9 @@
-//! Values that the replica derives from its store's answer to `INFO`.
+//! Derives limits and other facts about a store from its answer to `INFO`.
 
 use dynomite_protocol::store::Info;
 
-/// Bytes of the largest write that a store can replicate; `None` without a memory limit.
+/// The size in bytes of the largest write that a store has the memory to replicate; `None` without
+/// a memory limit.
 ///
 /// A follower holds the write in its input buffer, its data, its replication backlog, and the
 /// buffer of its append-only file. By default, a store's container has 1.5 times `maxmemory`.

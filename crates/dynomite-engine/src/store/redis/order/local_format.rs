@@ -1,5 +1,5 @@
-//! Interprets Redis requests and effects for local writes, which a following datacenter
-//! acknowledges itself.
+//! Interprets Redis requests and replicated commands for *local writes*. A datacenter other than
+//! the home acknowledges such a write itself, and sends it to the home later.
 
 use bytes::Bytes;
 use dynomite_order::{Effect, Expiry, KeyWrite, LocalFormat, PlainWrite, WriteKind};
@@ -19,10 +19,12 @@ impl LocalFormat for Commands {
     fn keys(&self, request: &Bytes) -> Option<Vec<Bytes>> {
         let (database, request) = command::split_database(request);
         let request = commands(request).next()?;
-        // Scripts and the patterns of `SORT` may use keys that the request does not name.
+        // Report the keys of scripts and of `SORT` as unknown, because both may use keys that the
+        // request does not name.
         let command = command::lookup(request.arg(0))
             .filter(|it| it.class != Class::Script && !it.name.starts_with("sort"))?;
-        // Only database 0 has pending local writes that a request may have to wait for.
+        // Report no keys for a request that stays in another database. Only database 0 has pending
+        // local writes that a request may have to wait for.
         if !database.is_zero() && command.name != "flushall" && target_of(&request).is_none() {
             return Some(Vec::new());
         }
@@ -137,15 +139,17 @@ fn add_writes(effect: &Request, found: &mut Vec<Effect>) {
             ("del" | "unlink", _) | ("rename" | "renamenx", 0) => {
                 (WriteKind::Replace, Some(Expiry::ABSENT))
             }
-            // An `EXISTS` in the log records a client's deletion. See `Deletion`.
+            // The engine puts an `EXISTS` into the log to record that a client has deleted the key.
+            // See `Deletion`.
             ("exists", _) => (WriteKind::Replace, None),
-            // `SET … KEEPTTL` is only a change, because it must not undo a TTL extension made in
-            // another datacenter. `INCRBYFLOAT` is replicated in this form too.
+            // Treat `SET … KEEPTTL` as a change and not as a replacement, because it must not undo
+            // a TTL extension from another datacenter. The store replicates `INCRBYFLOAT` in this
+            // form too.
             ("set", _) if (3..effect.len()).any(|at| effect.arg_is(at, "keepttl")) => {
                 (WriteKind::Change, None)
             }
             ("pexpireat" | "expireat" | "persist", _) => (WriteKind::Expire, expiry),
-            // These keys are only read.
+            // Skip these keys, because the command only reads them.
             ("copy" | "sort" | "georadius" | "georadiusbymember", 0)
             | ("pfmerge", 1..)
             | ("pfcount", _) => continue,
@@ -175,9 +179,9 @@ fn add_writes(effect: &Request, found: &mut Vec<Effect>) {
     }
 }
 
-/// What `LMOVE`, `RPOPLPUSH` or `SMOVE` does to its source (`index` 0) or its destination (1).
-/// There is no command for a destination list, because the effect does not contain the moved
-/// element.
+/// The single-key command that does what `LMOVE`, `RPOPLPUSH` or `SMOVE` does to its source
+/// (`index` 0) or its destination (1). Returns `None` for a destination list, because the
+/// replicated command does not contain the moved element.
 fn half_of_move(name: &str, effect: &Request, index: usize) -> Option<Bytes> {
     let words: &[&[u8]] = match (name, index) {
         ("lmove", 0) if effect.arg_is(3, "left") => &[b"LPOP", effect.arg(1)],

@@ -1,5 +1,6 @@
-//! Redis under one order. The store is always either a replica of this engine, or a primary that
-//! streams its effects to this engine. So the log has every change of the store.
+//! Drives a Redis store in a ring with leaders. On a follower, the store is a Redis replica of this
+//! engine. On the leader, the store is a primary that streams its changes (*effects*) to this
+//! engine. So every change of the store is in the log.
 
 mod applied_position;
 mod databases;
@@ -48,7 +49,7 @@ use crate::store::carrier::Recipient;
 use crate::store::own::limits::{SECOND, STORE_BYTES};
 use crate::store::own::{Backend, ReadingRules, StoreLinks, Strays, WrittenKeys};
 
-/// The `INFO` command of the periodic check.
+/// The `INFO` command with which the engine periodically checks the store's role and state.
 const CHECK: &[&str] = &["INFO", "memory", "persistence", "replication", "keyspace"];
 
 /// Ticks between two keep-alives in an idle replication stream to the store. A real primary sends
@@ -66,14 +67,15 @@ struct Redis {
     expected: VecDeque<Expected>,
     feed: Feed,
     stream: EffectStream,
-    /// The stream offset that was last acknowledged to the store.
+    /// On the leader, the replication offset that the engine last sent to the store in `REPLCONF
+    /// ACK`.
     acknowledged: u64,
     replication_id: String,
-    /// The last log entry that the store has when it starts to follow.
+    /// The index of the last log entry that the store has when it becomes a replica of this engine.
     attached_at: u64,
     paused_at: Duration,
-    /// During a demotion: the store's final replication offset, once it is known. The effects are
-    /// read up to this offset.
+    /// During a demotion, the store's final replication offset as a primary, once it is known. The
+    /// engine reads the store's replication stream up to this offset.
     last_offset: Option<u64>,
     /// Whether the store was running a long script, and so refused the `PING` that precedes a
     /// change of role.
@@ -85,7 +87,7 @@ struct Redis {
     recipient: Recipient,
     /// The output buffer limit for replicas, to restore when the store stops leading.
     usual_limit: Option<UnreadLimit>,
-    /// From the store's last `INFO`.
+    /// How many replicated commands the store has rejected, according to its last `INFO`.
     rejected_effects: u64,
     largest_write: Option<u64>,
     evicts_by_use: bool,
@@ -94,8 +96,8 @@ struct Redis {
     rank: u64,
     is_before_redis_7: bool,
     is_copied: bool,
-    /// Whether a demotion has yet to send its `CLIENT PAUSE`. It waits for the last batch, because
-    /// the pause would block the writes that correct a store bug.
+    /// Whether a demotion has yet to send its `CLIENT PAUSE`. The demotion waits for the last batch
+    /// of requests, because the pause would block the writes that correct a store bug.
     owes_pause: bool,
     ignores_faults: bool,
     /// Whether the append-only file must be rewritten, because a known store bug has damaged it.
@@ -120,8 +122,8 @@ impl Redis {
         ) {
             let leads = self.phase == StorePhase::Leading;
             links.ask_if_it_can_save();
-            // Redis 6.2 accepts at most one section, and the release is unknown until the store is
-            // attached.
+            // Send a plain `INFO` to Redis 6.2, which accepts at most one section. Do the same
+            // while the store is attaching, because its release is still unknown.
             let takes_sections = !self.is_before_redis_7 && self.phase != StorePhase::Attaching;
             let question = if takes_sections { CHECK } else { &["INFO"] };
             self.ask(links, question, Expected::Check { leads });
@@ -137,8 +139,8 @@ impl Backend for Redis {
     }
 
     fn local_format(&self) -> Option<&'static dyn LocalFormat> {
-        // Local writes do not work with the Search module: they flush a database of their own, and
-        // any flush drops all indexes.
+        // Turn off local writes (outside the home) if the store has the Search module. Local writes
+        // flush a database of their own, and any flush drops all search indexes.
         let has_search = Modules::split_rank(self.rank).1.has(Module::Search);
         (!self.is_before_redis_7 && !has_search).then_some(&Commands)
     }
@@ -195,8 +197,9 @@ impl Backend for Redis {
             self.acknowledged = self.stream.offset();
             links.send_on_stream(&["REPLCONF", "ACK", &self.stream.offset().to_string()]);
         }
-        // The keep-alive also reads the count of rejected commands. Read it more often while it is
-        // above 0, so that a reset is noticed before the count rises again.
+        // Each keep-alive also reads the store's count of rejected commands. Send keep-alives more
+        // often while the count is above 0, so that the engine notices a reset before the count
+        // rises again.
         let has_rejected = self.rejected_effects > 0;
         let period = if has_rejected {
             SECOND
@@ -209,13 +212,14 @@ impl Backend for Redis {
         }
     }
 
-    /// Makes the store a replica of this engine. It has the entries up to `applied`.
+    /// Makes the store a replica of this engine. The store already has the log entries up to
+    /// `applied`.
     fn attach(&mut self, links: &mut StoreLinks, applied: u64) {
         self.attached_at = applied;
 
         links.tell(&["CLIENT", "NO-EVICT", "on"]);
-        // By default, a Redis replica exits when its disk is full. Redis 6.2 does not have this
-        // setting.
+        // Keep the store running when its disk is full, because a Redis replica exits by default.
+        // Redis 6.2 does not have this setting.
         let setting = ["CONFIG", "SET", "replica-ignore-disk-write-errors", "yes"];
         links.tell(&setting);
         // Override the store's settings: only the leader may evict, and a follower must answer
@@ -237,8 +241,8 @@ impl Backend for Redis {
     fn demote(&mut self, links: &mut StoreLinks) {
         (self.phase, self.last_offset) = (StorePhase::Demoting, None);
         self.owes_pause = true;
-        // The answer wakes the engine, so that the demotion of an idle store continues before the
-        // next tick.
+        // Send a `PING`, because its answer wakes the engine. Otherwise the demotion of an idle
+        // store would wait for the next tick.
         links.tell(&["PING"]);
     }
 
@@ -259,7 +263,7 @@ impl Backend for Redis {
         }
     }
 
-    /// Makes the store a primary again, for classical replication.
+    /// Makes the store an independent primary again, for leaderless (classical) replication.
     fn release(&mut self, links: &mut StoreLinks) {
         self.phase = StorePhase::Releasing;
         self.put_limit_back(links);
@@ -275,7 +279,7 @@ impl Backend for Redis {
         (self.ignores_faults, self.has_damaged_file) = (old.ignores_faults, old.has_damaged_file);
     }
 
-    /// Sends a following store the effects of the entries up to `number`.
+    /// Sends a follower's store the commands of the log entries up to index `number`.
     fn feed(
         &mut self,
         links: &mut StoreLinks,
@@ -315,9 +319,9 @@ impl Backend for Redis {
         );
     }
 
-    /// Asks an idle store for its replication offset. At that offset it has exactly the entries up
-    /// to `position`, except for keys that expire meanwhile. The next entry deletes those keys
-    /// again.
+    /// Asks an idle store for its replication offset, for the cutover of another node's warm-up. At
+    /// that offset the store has exactly the log entries up to `position`, except that keys may
+    /// expire meanwhile. That is harmless, because the next entry deletes those keys too.
     fn cut(&mut self, links: &mut StoreLinks, id: CutId, position: OrderPosition) {
         self.ask(links, &["INFO"], Expected::Cut(id, Box::new(position)));
     }
@@ -340,9 +344,9 @@ impl Backend for Redis {
         true
     }
 
-    /// A read deletes an expired key, but not always an expired hash field. Valkey deletes such a
-    /// field only in the background, and so does Redis after `HGETALL`, `HTTL` and some other
-    /// commands.
+    /// Whether the store may hide expired data from a read without deleting it. A read deletes an
+    /// expired key, but not always an expired hash field. Valkey deletes such a field only in the
+    /// background, and so does Redis after `HGETALL`, `HTTL` and some other commands.
     fn hides_expired_data(&self) -> bool {
         self.stream.has_field_lifetimes()
     }

@@ -1,12 +1,12 @@
-//! Facts about Redis and Valkey commands that are needed to repair a follower whose store has
-//! rejected an effect.
+//! Decides whether a follower can be repaired after its store has rejected a replicated command. In
+//! a *repair*, the leader sends the follower the current values of the affected keys.
 
 use super::databases::located;
 use super::effects::keys_of;
 use crate::command::{self, Class, Command, is_named, name_in};
 
-/// Common writes whose effect always contains the request's key, in every release. Their log
-/// entries need not record that key separately.
+/// Common writes that every store release replicates with the request's key. Their log entries need
+/// not record that key separately.
 const KEEP_THEIR_KEYS: &[&str] = &[
     "set", "del", "incr", "hset", "setex", "expire", "lpush", "rpush", "sadd", "zadd", "mset",
     "incrby", "hincrby", "pexpire", "psetex", "unlink", "decr", "srem", "zrem", "publish",
@@ -16,9 +16,9 @@ pub(super) fn may_lose_keys(payload: &[u8]) -> bool {
     !is_named(command::split_database(payload).1, KEEP_THEIR_KEYS)
 }
 
-/// Whether a repair can correct all keys of these effects. A repair transfers the clients' keys and
-/// the engine's own records. A command of an unknown module is not repairable, because it may write
-/// keys that are not among its arguments.
+/// Whether the leader can correct everything that these commands write, by sending the values of
+/// their keys. It can send the clients' keys and the engine's own bookkeeping keys. A command of an
+/// unknown module is not repairable, because it may write keys that are not among its arguments.
 pub(super) fn is_repairable(effects: &[u8]) -> bool {
     located(effects).all(|(database, effect)| {
         let name = effect.arg(0);
@@ -28,8 +28,8 @@ pub(super) fn is_repairable(effects: &[u8]) -> bool {
     })
 }
 
-/// The command name of an effect, for messages. It is safe to show, because a store writes only its
-/// own command names in that position.
+/// The name of a replicated command, for messages. It is safe to show, because a store writes only
+/// its own command names in that position, and never user data.
 pub(super) fn name_of(effect: &[u8]) -> Option<String> {
     let letters = name_in(effect).iter().take(32);
     let letters = letters.filter(|it| it.is_ascii_graphic());

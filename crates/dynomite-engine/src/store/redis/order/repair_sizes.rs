@@ -1,5 +1,5 @@
-//! Measures the keys of a repair before the store dumps them, because a `DUMP` blocks all requests
-//! while it runs.
+//! Measures keys before the leader's store dumps them to repair a follower. Keys that are too large
+//! are not dumped, because a `DUMP` blocks all requests while it runs.
 
 use std::collections::VecDeque;
 
@@ -26,7 +26,8 @@ pub(super) struct Dump {
 #[derive(Debug, Default)]
 pub(super) struct RepairSizes {
     dumps: VecDeque<Dump>,
-    /// The memory usage of the oldest dump's keys: that of the largest key, and the total.
+    /// The memory usage of the largest key of the first request in `dumps`. `total` is the sum over
+    /// all its keys.
     largest: u64,
     total: u64,
 }
@@ -36,8 +37,8 @@ impl RepairSizes {
         self.dumps.is_empty()
     }
 
-    /// Adds an answer to `MEMORY USAGE`. A missing key counts as 0, and so does an error, because
-    /// that store will refuse the dump too.
+    /// Adds an answer to `MEMORY USAGE` to the sizes. A missing key counts as 0. So does an error,
+    /// because a store that refuses this command will refuse the `DUMP` too.
     pub(super) fn take_answer(&mut self, answer: &[u8]) {
         let bytes = reply::integer(answer).map_or(0, i64::unsigned_abs);
         self.largest = self.largest.max(bytes);

@@ -1,4 +1,5 @@
-//! Reads the keys of a repair at the leader, as the commands that give another store the same values.
+//! Reads keys from the leader's store to repair a follower. The result is a list of commands that
+//! give the follower's store the same values.
 
 use bytes::{Bytes, BytesMut};
 use dynomite_protocol::database::QualifiedKey;
@@ -28,7 +29,7 @@ pub(super) enum Question {
 #[derive(Debug, Default)]
 pub(super) struct RepairValues {
     commands: BytesMut,
-    /// The expiry time of the key whose value is the next answer.
+    /// The expiry time of the current key. The store's next answer is the value of that key.
     expiry: u64,
     has_failed: bool,
 }
@@ -85,8 +86,9 @@ impl RepairValues {
 impl Redis {
     pub(super) fn ask_for_values(&mut self, links: &mut StoreLinks, ticket: u64, keys: Vec<Bytes>) {
         for key in keys {
-            // The engine's records of applied local writes must be rolled back together with the
-            // uncommitted writes that they describe.
+            // Read this bookkeeping key from the engine's own database too. It records which writes
+            // from other datacenters were applied, so the follower must roll it back together with
+            // those writes.
             if let Some(record) = DELIVERY_KEYS.into_iter().find(|it| key == *it) {
                 let commands = in_own_database(&[b"GET", &key]);
                 links.ask_in_transaction(&commands, 3);

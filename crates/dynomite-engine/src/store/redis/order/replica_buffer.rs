@@ -1,9 +1,9 @@
 //! Manages the store's `client-output-buffer-limit` for replicas.
 //!
-//! The size of a request's effects is unknown until the store has written them. If they exceed the
-//! limit, the store closes the engine's replication stream, and then needs a full copy. So the
-//! leader lifts the limit. The limit also stops a slow warm-up or backup from filling the store's
-//! memory, so the engine enforces it for those connections itself.
+//! The engine cannot know in advance how many bytes the store will replicate for a request. If they
+//! exceed the limit, the store closes the engine's replication stream, and the node then needs a
+//! full copy. So the leader lifts the limit. But the limit also stops a slow warm-up or backup from
+//! filling the store's memory, so the engine enforces it for those connections itself.
 
 use bytes::Bytes;
 use dynomite_order::StorePhase;
@@ -14,7 +14,7 @@ use super::Redis;
 use super::replies::Expected;
 use crate::store::own::StoreLinks;
 
-/// The name of the connection on which the engine reads the effects.
+/// The client name of the connection on which the engine reads the store's replication stream.
 pub(super) const OWN_STREAM: &str = "dynomite-effects";
 
 fn limit_for_replicas(answer: &Bytes) -> Option<UnreadLimit> {

@@ -1,4 +1,4 @@
-//! Handles the replies to the commands that this backend sends to Redis itself.
+//! Handles the store's replies to the engine's own commands, as opposed to clients' requests.
 
 use bytes::Bytes;
 use dynomite_order::{CutId, StoreCut, StoreEvent, StorePhase};
@@ -18,12 +18,14 @@ pub(super) enum Expected {
     /// `PING` before a change of role.
     Awake,
 
-    /// `INFO` after a change of role, or before it.
+    /// `INFO` after the store was made a replica of this engine. The next three variants are other
+    /// steps of a change of role.
     Attached,
     Promoted,
     Paused,
     Released,
-    /// The `INFO` that is sent before the applied position is read.
+    /// The `INFO` that gives the count of rejected commands, before the engine reads the store's
+    /// applied log position.
     EarlierRejections,
     AppliedPosition,
     Check {
@@ -33,15 +35,17 @@ pub(super) enum Expected {
     Syncs,
     Restated,
     Strays,
-    /// The list of the store's replicas.
+    /// `CLIENT LIST` of the store's replication connections, which include warm-ups and backups.
     Copies,
-    /// `ROLE` after the effects up to this offset were sent.
+    /// `ROLE`, sent after the engine has streamed log entries up to this replication offset.
     Offset(u64),
-    /// `INFO` after a follower's store has reached this offset.
+    /// `INFO` for the count of rejected commands, after a follower's store has reached this
+    /// replication offset.
     Rejections(u64),
     Cut(CutId, Box<OrderPosition>),
     Size,
-    /// The `PING` that follows the `MEMORY USAGE` commands for a dump's keys.
+    /// The `PING` that ends a series of `MEMORY USAGE` commands, which measure keys before they are
+    /// dumped.
     Measured,
     Repair(Question),
     Dumped(u64),
@@ -83,14 +87,16 @@ impl Redis {
                 self.rejected_effects = rejected_effects(&Info::parse(&text()));
             }
             Expected::AppliedPosition => {
-                // Do not trust the position if the store has ever rejected a command: a previous
-                // engine process may have exited before it noticed the rejection. The count also
-                // includes commands that failed while the store loaded its files.
+                // Do not trust the saved log position if the store has ever rejected a command,
+                // because a previous engine process may have exited before it noticed the
+                // rejection. The count also includes commands that failed while the store loaded
+                // its files.
                 let applied_position = reply::string(answer).filter(|_| self.rejected_effects == 0);
                 links.report(StoreEvent::AppliedPosition(applied_position));
             }
 
-            // A store that runs a long script answers BUSY, and is asked again later.
+            // Ignore the error, because the engine asks again later. A store answers BUSY while it
+            // runs a long script.
             Expected::Check { .. } | Expected::Rejections(_) if reply::is_error(answer) => {}
             Expected::Rejections(offset) => {
                 // Try the strict conversion first. This runs after every batch, and the lossy

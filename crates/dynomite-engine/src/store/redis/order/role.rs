@@ -1,4 +1,5 @@
-//! Changes the store's role, under `CLIENT PAUSE WRITE`, which also stops expiry and eviction.
+//! Switches the store between primary and replica. This happens under `CLIENT PAUSE WRITE`, which
+//! also stops expiry and eviction.
 
 use std::time::Duration;
 
@@ -17,17 +18,17 @@ use crate::store::own::{StoreLinks, Strays};
 /// pause ends by then even if this engine has crashed.
 const CLIENT_PAUSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Ends a `CLIENT PAUSE` that may be left over, because a warm-up or the exit of an engine
-/// interrupted a change of role. The pause could outlast a short warm-up, and a paused replica
-/// executes no entries.
+/// Ends a `CLIENT PAUSE` that may be left over from a change of role. A warm-up or the exit of an
+/// engine can interrupt such a change. The pause could outlast a short warm-up, and a paused
+/// replica executes no log entries.
 pub(super) fn end_earlier_pause(links: &mut StoreLinks) {
     links.tell(&["CLIENT", "UNPAUSE"]);
 }
 
 impl Redis {
-    /// Changes the role. Called once the store has answered a `PING`: a store that runs a long
-    /// script would refuse the change, and a stuck store would start its pause long after the
-    /// engine has started timing it.
+    /// Pauses the store and starts to change its role. Call this only after the store has answered
+    /// a `PING`. A store that runs a long script would refuse the change. A stuck store would start
+    /// its pause long after the engine has started timing it.
     pub(super) fn change_role(&mut self, links: &mut StoreLinks, now: Now) {
         if self.phase == StorePhase::Promoting {
             self.pause(links, now);

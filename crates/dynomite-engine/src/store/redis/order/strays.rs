@@ -1,6 +1,7 @@
-//! With older releases, imports and scripts could leave user keys in the store's databases 1 and 2,
-//! which the engine reserves for itself. These keys are called *strays*. Before clients use their
-//! databases 1 and 2, the leader moves the strays into those, in one log entry.
+//! Moves *strays*, which are user keys in the store's databases 1 and 2. The engine reserves these
+//! two databases for itself, but with older releases, imports and scripts could write to them. The
+//! databases that clients know as 1 and 2 have other numbers in the store. Before clients use
+//! those, the leader moves the strays there, in one log entry.
 //!
 //! Each new leader checks again, because that entry may have been dropped, and an older release may
 //! have been the leader since.
@@ -23,11 +24,13 @@ use crate::store::own::{StoreLinks, Strays};
 
 const SCRIPT: &str = include_str!("strays.lua");
 
-/// The commands with which the script moves strays, as it spells them.
+/// The names of the commands with which the script moves strays, exactly as they appear in a log
+/// entry.
 const MOVES: [&str; 2] = ["\nSWAPDB\r", "\nMOVE\r"];
 
-/// Whether these effects move strays. A backup already has the strays in the clients' databases, so
-/// a replay on top of it must not move them again.
+/// Whether these replicated commands move strays out of the engine's reserved databases. A backup
+/// already has the strays in the clients' databases, so a replay on top of the backup must not move
+/// them again.
 pub(super) fn are_moved_by(effects: &[u8]) -> bool {
     static FINDERS: LazyLock<[Finder<'static>; 2]> = LazyLock::new(|| MOVES.map(Finder::new));
     FINDERS.iter().any(|it| it.find(effects).is_some())
@@ -37,8 +40,8 @@ pub(super) fn are_moved_by(effects: &[u8]) -> bool {
 }
 
 impl Redis {
-    /// Marks strays as possible if the engine's databases have any keys. `INFO` cannot distinguish
-    /// strays from the engine's own keys.
+    /// Notes that the engine's reserved databases may contain user keys (strays), if they have any
+    /// keys at all. `INFO` cannot distinguish strays from the engine's own keys.
     pub(super) fn suspect_strays(&mut self, info: &Info<'_>) {
         let has_keys = |database| !info.text(&format!("db{database}")).is_empty();
         if self.strays == Strays::Unseen
@@ -54,8 +57,9 @@ impl Redis {
             self.stream.corrector().note_unknown_keys();
         }
         let verb = if moves { "move" } else { "count" };
-        // In a ring with a home datacenter, skip the overlay database: a stray there cannot be
-        // distinguished from the overlay of a local write.
+        // In a ring with a home datacenter, skip the database that holds the values of pending
+        // local writes (*overlays*). A stray user key there cannot be distinguished from such a
+        // value.
         let last = if links.has_home() {
             StoreDatabase::RECORDS
         } else {

@@ -1,4 +1,4 @@
-//! Merges the effects of an `XREADGROUP` that delivers many entries.
+//! Merges the commands that a store replicates for an `XREADGROUP` that delivers many entries.
 //!
 //! A store replicates one `XCLAIM` of 14 arguments for each delivered stream entry, all in one
 //! transaction. To queue them, a follower would need more memory than the stream itself uses.
@@ -13,12 +13,13 @@ const ID: usize = 5;
 const LAST_ID: usize = 13;
 const MOST_IDS: usize = 1024;
 
-/// Claims that differ only in their ids.
+/// Consecutive `XCLAIM` commands that differ only in their ids, and wait to be merged.
 #[derive(Debug, Default)]
 pub(super) struct StreamClaims(Vec<Request>);
 
 impl StreamClaims {
-    /// Writes an effect to `out`, or holds it back until the next call.
+    /// Writes a replicated command to `out`. An `XCLAIM` is held back, so that it can be merged
+    /// with the next ones.
     pub(super) fn write(&mut self, effect: Request, in_transaction: bool, out: &mut BytesMut) {
         let is_claim = in_transaction
             && effect.len() == LAST_ID + 1
@@ -38,7 +39,7 @@ impl StreamClaims {
     }
 
     fn flush(&mut self, out: &mut BytesMut) {
-        // A consumer group's last id only increases, so the last claim has the final `LASTID`.
+        // Use the `LASTID` of the last claim, because a consumer group's last id only increases.
         let Some(last) = self.0.last() else { return };
         write::array(out, LAST_ID + self.0.len());
         let ids = self.0.iter().map(|claim| claim.arg(ID));

@@ -1,5 +1,4 @@
-//! Whether the store syncs each write to disk before it answers the write or replicates its
-//! effects.
+//! Finds out whether the store syncs each write to disk before it answers or replicates the write.
 
 use bytes::Bytes;
 use dynomite_order::Syncing;
@@ -22,8 +21,9 @@ pub(super) struct Syncs {
 }
 
 impl Syncs {
-    /// Records the store's sync settings. A "no" is remembered only in a durable ring: the settings
-    /// change when a ring becomes durable, so an earlier "no" would be stale.
+    /// Records whether the store is configured to sync each write. A "no" is remembered only if the
+    /// ring requires synced writes (`must_sync`). The settings change when a ring starts to require
+    /// them, so an earlier "no" would be stale.
     pub(super) fn note_settings(&mut self, answer: &Bytes, must_sync: bool) {
         let wanted = StoreKind::Redis.sync_settings();
         self.is_set = has_settings(answer, wanted)

@@ -1,4 +1,4 @@
-//! Summarises the effects of a log entry for display: which command changed which keys.
+//! Summarises a log entry for display, by listing which command changed which keys.
 
 use bytes::Bytes;
 use dynomite_protocol::database::{Database, StoreDatabase};
@@ -25,7 +25,7 @@ pub struct Write {
     pub is_flush: bool,
 }
 
-/// The changes of clients' keys in the effects of one entry.
+/// Lists the changes that the commands of one log entry make to clients' keys.
 pub fn writes(effects: &[u8]) -> impl Iterator<Item = Write> + use<> {
     located(effects).flat_map(|(database, effect)| {
         let both = match target_of(&effect) {

@@ -1,5 +1,5 @@
-//! Works around store bugs in which a command replicates no usable effect. A *call guard* is Lua
-//! code that intercepts each call of that command.
+//! Works around store bugs in which a command replicates nothing, or nothing that a follower can
+//! use. A *call guard* is Lua code that intercepts each call of such a command.
 
 use dynomite_protocol::resp::Request;
 use memchr::memchr2_iter;
@@ -13,19 +13,21 @@ const REPLACE: &str = include_lua!("call_guard.lua");
 #[derive(Debug)]
 pub(super) struct CallGuard {
     pub(super) command: &'static str,
-    /// Whether a request or a script that contains the command may trigger the bug.
+    /// Takes a request or a script that contains the command, and returns whether it may trigger
+    /// the bug.
     pub(super) is_needed: fn(&[u8]) -> bool,
-    /// Whether a direct request for the command is turned into a script, so that it is guarded too.
+    /// Whether the guard also covers the command outside scripts. The engine then turns such a
+    /// request into a script.
     pub(super) takes_requests: bool,
     /// The Lua code that replaces `BODY` in `call_guard.lua`.
     pub(super) body: &'static str,
 }
 
-/// The guards for the store, and those for its modules.
+/// Two lists of guards, one for bugs of the store itself and one for bugs of its modules.
 type Guards<'a> = [&'a [CallGuard]; 2];
 
-/// Lua statements that wrap the `redis` table in `variable` with a guard, for each bug that `text`
-/// may trigger.
+/// Generates Lua statements that wrap the `redis` table in guards, one for each bug that `text` may
+/// trigger. `variable` is the Lua variable that holds the table.
 pub(super) fn statements(guards: Guards<'_>, text: &[u8], variable: &str) -> Option<String> {
     let needed = guards
         .into_iter()
@@ -56,8 +58,8 @@ pub(super) fn rewrite(guards: Guards<'_>, payload: &[u8]) -> Option<Request> {
     let guard = format!("local redis=redis {statements}local server=redis; ");
     let request = commands(payload).next()?;
     if own.is_some() {
-        // `VADD` returns a boolean, which survives Lua only in RESP3. Other commands stay in RESP2,
-        // because in RESP3 a null would truncate a list.
+        // Use RESP3 for `VADD`, because its boolean answer passes through Lua only in RESP3. Keep
+        // other commands in RESP2, because in RESP3 a null would truncate a list.
         let protocol = if is("vadd") { "redis.setresp(3) " } else { "" };
         let script = guard + protocol + "return redis.pcall(unpack(ARGV))";
         let head = [b"EVAL", script.as_bytes(), b"0"].into_iter();

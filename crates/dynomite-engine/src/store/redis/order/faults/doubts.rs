@@ -1,6 +1,6 @@
-//! Tracks *doubts*: the parts of keys in which a replica may differ from the leader's store,
-//! because of a known store bug. The leader then *restates* these parts, which means that it writes
-//! them again.
+//! Tracks the parts of keys in which a replica may differ from the leader's store because of a
+//! known store bug. Such a part is called a *doubt*. The leader then writes these parts again, so
+//! that all replicas get the right data. This is called *restating* them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,8 @@ use crate::store::is_any;
 
 const SCRIPT: &str = include_str!("restatement.lua");
 
-/// A part of a key that may differ. The parts are rewritten in the order of these variants.
+/// A part of a key that may differ between the leader's store and a replica. The leader rewrites
+/// the parts in the order of these variants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Part {
     /// The values and TTLs of the listed fields.
@@ -22,8 +23,8 @@ pub(super) enum Part {
     Counters,
     /// Those of the listed fields that have expired, and must therefore be deleted.
     ExpiredFields,
-    /// The length of a string. This doubt is recorded when the request is sent, and so before the
-    /// effects of earlier requests have arrived.
+    /// The length of a string. The engine records this part when it sends the request, which may be
+    /// before the store has replicated earlier requests.
     Length,
     Lifetime,
     /// The whole key, if it is a hash.
@@ -32,8 +33,8 @@ pub(super) enum Part {
     MixedScores,
     /// The whole key, or its absence.
     Value,
-    /// The key may be missing on a replica until its other parts are rewritten. Later effects on
-    /// the key may then have a different result there.
+    /// Whether the key exists. It may be missing on a replica until the leader rewrites its other
+    /// parts. Until then, later commands on the key may have a different result on that replica.
     Existence,
 }
 
@@ -54,7 +55,7 @@ impl Part {
     }
 }
 
-/// Each part with the names of its fields.
+/// The parts of one key that must be rewritten, each with the names of the affected hash fields.
 type Parts = BTreeMap<Part, BTreeSet<Vec<u8>>>;
 
 #[derive(Debug, Default)]
@@ -64,7 +65,7 @@ pub(super) struct Doubts {
     /// Whether the leader's append-only file contains a broken command that rewriting the key
     /// cannot correct.
     file: bool,
-    /// Whether the previous effect and the current effect are an `HDEL`.
+    /// Whether the previous (index 0) and the current (index 1) replicated command is an `HDEL`.
     field_deletions: [bool; 2],
 }
 
@@ -73,7 +74,7 @@ impl Doubts {
         self.keys.is_empty() && !self.file
     }
 
-    /// Sets the database for the keys and effects of the following calls.
+    /// Sets the database to which the keys and commands of the following calls belong.
     pub(super) fn select(&mut self, database: Database) {
         self.database = database;
     }
@@ -123,24 +124,25 @@ impl Doubts {
         !self.keys.is_empty() && self.parts(key).is_some_and(|it| it.contains_key(&part))
     }
 
-    /// Whether a hash command can be dropped, because its whole key will be rewritten. Until then,
-    /// a replica may have a value of another type under that key.
+    /// Whether a hash command need not be replicated, because the leader will rewrite its whole key
+    /// anyway. Until then, a replica may have a value of another type under that key.
     pub(super) fn supersede(&self, effect: &Request) -> bool {
         matches!(effect.arg(0), [b'h' | b'H', ..])
             && self.has(effect.arg(1), Part::Value)
             && self.has(effect.arg(1), Part::Existence)
     }
 
-    /// Extends the doubts to everything that an effect derives from doubtful keys. May return a
-    /// command to replicate before the effect, without which a replica could reject the effect.
+    /// Handles a replicated command that may use a *doubtful* key (one that may differ on a
+    /// replica). Marks everything that the command derives from such a key as doubtful too. May
+    /// return an extra command to replicate first, so that a replica does not reject `effect`.
     pub(super) fn follow(&mut self, effect: &Request) -> Option<Request> {
         self.field_deletions = [self.field_deletions[1], effect.arg_is(0, "hdel")];
         if self.is_empty() {
             return None;
         }
         if target_of(effect).is_some() {
-            // `MOVE` and `COPY` do nothing on a replica where the source is missing or the target
-            // exists.
+            // Rewrite both keys if either is doubtful, because `MOVE` and `COPY` do nothing on a
+            // replica where the source is missing or the target exists.
             if self.parts(effect.arg(1)).is_some() || self.keys.contains_key(&self.target(effect)?)
             {
                 self.add(effect.arg(1), Part::Value, []);
@@ -158,9 +160,9 @@ impl Doubts {
             }
             return None;
         }
-        // Most effects on a doubtful key put all their keys in doubt. A change of TTL does not
-        // widen `Part::Hash`: a hash is rewritten with its TTL anyway, and a large key of another
-        // type must not be rewritten.
+        // Most commands on a doubtful key make all their keys doubtful as a whole. A change of TTL
+        // on a key with `Part::Hash` is an exception. A hash is rewritten with its TTL anyway, and
+        // a large key of another type must not be rewritten.
         let spreads = |key: &&[u8]| {
             self.has(key, Part::Value)
                 || self.has(key, Part::Hash) && !is_any(effect, &["persist", "pexpireat"])
@@ -188,14 +190,14 @@ impl Doubts {
         if may_be_missing {
             self.add(target, Part::Value, []);
         }
-        // `RENAME` fails without a source key, so create it. Its content does not matter, because
-        // the target will be rewritten.
+        // Create the source key on the replicas, because `RENAME` fails without it. Its content
+        // does not matter, because the leader will rewrite the target.
         (may_be_missing && !effect.arg_is(0, "copy"))
             .then(|| Request::from_args(&[b"SETNX", source, b""]))
     }
 
-    /// The script call that rewrites all doubtful parts. If the store supports script flags, the
-    /// script also runs when the store is out of memory.
+    /// Builds the `EVAL` request that rewrites every part that may differ on a replica. If the
+    /// store supports script flags, the script also runs when the store is out of memory.
     pub(super) fn restatement(&self, takes_flags: bool) -> Request {
         let flags = if takes_flags {
             "#!lua flags=allow-oom\n"

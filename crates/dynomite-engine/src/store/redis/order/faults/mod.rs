@@ -1,17 +1,17 @@
-//! Workarounds for known bugs (*faults*) of Redis and Valkey releases, in which the replicated
-//! effects do not reproduce what the store did.
+//! Works around known bugs (*faults*) of Redis and Valkey releases. With these bugs, the commands
+//! that a store replicates (its *effects*) do not reproduce what the store did.
 //!
 //! - `table`: each bug, the affected releases, and its workaround
 //! - `doubts`: which data the leader's store must write again, and the script that does so
-//! - `call_guard`: for commands that leave no usable effect
+//! - `call_guard`: Lua code that intercepts the commands that replicate nothing usable
 //!
-//! An effect seldom has enough information to be corrected on its own, and it is already in the
-//! leader's append-only file. So the leader's store *restates* the doubtful data: it writes that
-//! data again, with commands that every replica and every append-only file replays correctly.
+//! A wrong effect seldom has enough information to be corrected on its own, and it is already in
+//! the leader's append-only file. So the leader's store writes the affected data again (*restates*
+//! it), with commands that every replica and every append-only file replays correctly.
 //!
-//! Those commands cause keyspace events like any other commands. So a message on
-//! [`CORRECTION_BEGINS`] precedes them, and a message on [`CORRECTION_ENDS`] follows them. The
-//! engine suppresses the events in between.
+//! Those commands cause keyspace events, which clients should not see. So a message on
+//! [`CORRECTION_BEGINS`] precedes the commands, and a message on [`CORRECTION_ENDS`] follows them.
+//! The engine suppresses the events in between.
 
 mod call_guard;
 mod doubts;
@@ -31,13 +31,14 @@ use crate::store::is_any;
 use crate::store::own::StoreLinks;
 use crate::store::pipe::Adapter;
 
-/// The channels that mark a correction. The Lua files contain the same names. Like the markers of
-/// batches, a message `x` on a channel with this prefix is hidden from subscribers.
+/// The pub/sub channels that mark the beginning and the end of a workaround's writes. The Lua files
+/// contain the same names. The engine hides a message `x` on a channel with this prefix from
+/// subscribers, as it hides the markers that end batches.
 pub(crate) const CORRECTION_BEGINS: &[u8] = b"dynomite:correcting";
 pub(crate) const CORRECTION_ENDS: &[u8] = b"dynomite:corrected";
 
-/// Lua statements that add workarounds for store bugs to the `redis` table in `variable`, if the
-/// code of a function library needs any.
+/// Generates Lua statements that work around the store bugs which a function library's `code` may
+/// trigger; `None` if it needs none. `variable` is the Lua variable that holds the `redis` table.
 pub(crate) fn library_corrections(code: &[u8], variable: &str) -> Option<String> {
     call_guard::statements(
         [
@@ -49,7 +50,7 @@ pub(crate) fn library_corrections(code: &[u8], variable: &str) -> Option<String>
     )
 }
 
-/// Applies the table of known bugs to the effects of the leader's store.
+/// Applies the workarounds for known store bugs to the commands that the leader's store replicates.
 #[derive(Debug, Default)]
 pub(super) struct Corrector {
     faults: Vec<&'static Fault>,
@@ -58,14 +59,17 @@ pub(super) struct Corrector {
     has_field_lifetimes: bool,
     grows_silently: bool,
     doubts: Doubts,
-    /// The request that rewrites the doubtful data, until the store has executed it.
+    /// The request that rewrites the data which may differ on replicas. It is kept until the store
+    /// has executed it.
     restatement: Option<Request>,
-    /// Whether the effects up to the next marker come from that request, and so need no correction.
+    /// Whether the replicated commands of the current batch come from `restatement`, and so need no
+    /// correction.
     is_restating: bool,
 }
 
 impl Corrector {
-    /// `info` is the store's `INFO` from the moment at which it became the leader's store.
+    /// Selects the workarounds that the store's release needs. `info` is the store's `INFO` from
+    /// the moment at which it became the leader's store.
     fn new(info: &Info<'_>) -> Self {
         let release = info.release();
         let applies = |fault: &&Fault| release.is_some_and(|it| fault.affects(it));
@@ -85,7 +89,8 @@ impl Corrector {
         effect: Request,
         mut pass: impl FnMut(Request),
     ) {
-        // Fast path: no command in the table has a name as short as `SET`.
+        // Fast path for commands such as `SET`. No command in the table of bugs has a name of three
+        // letters or fewer.
         if effect.arg(0).len() <= 3 && self.doubts.is_empty() || self.is_restating {
             return pass(effect);
         }
@@ -115,8 +120,8 @@ impl Corrector {
         }
     }
 
-    /// Called when keys enter the clients' databases without effects that describe their content.
-    /// They may have fields with TTLs.
+    /// Called when keys enter the clients' databases without replicated commands that show their
+    /// content. Assumes that such keys have hash fields with TTLs.
     pub(super) fn note_unknown_keys(&mut self) {
         self.has_field_lifetimes = true;
     }
@@ -125,8 +130,8 @@ impl Corrector {
         self.is_restating = false;
     }
 
-    /// Clears the doubts, because the latest effects came from expiry and eviction, which replicate
-    /// correctly.
+    /// Forgets the data that was marked for rewriting. The latest replicated commands came from
+    /// expiry and eviction, which the store replicates correctly.
     pub(super) fn note_unrequested(&mut self) {
         self.doubts = Doubts::default();
     }
@@ -153,8 +158,9 @@ fn request_correction(info: &Info<'_>) -> Option<table::Rewrite> {
 }
 
 impl Redis {
-    /// Turns on the rewriting of requests for a store that becomes the leader's store, and returns
-    /// the corrector for its effects.
+    /// Turns on the workarounds for store bugs when a store becomes the leader's store. From then
+    /// on, risky requests are rewritten. Returns the corrector for the commands that the store
+    /// replicates.
     pub(super) fn begin_corrections(&self, links: &mut StoreLinks, info: &Info<'_>) -> Corrector {
         if self.ignores_faults {
             return Corrector::default();
@@ -183,8 +189,8 @@ impl Redis {
     }
 
     pub(super) fn note_restatement(&mut self, answer: &[u8]) {
-        // The store is busy with a long read-only script. The request is sent again after the next
-        // marker.
+        // The store is busy with a long read-only script. Keep the request, so that it is sent
+        // again after the next batch.
         if answer.starts_with(b"-BUSY") {
             return;
         }

@@ -1,4 +1,5 @@
-//! The table of known store bugs and their workarounds. Each row names its test in
+//! Lists the known store bugs and their workarounds. A workaround usually marks a part of a key in
+//! `Doubts`, so that the leader writes that part again. Each row names its test in
 //! `dynomite-server/tests/order/store_faults.rs`.
 
 use std::collections::BTreeSet;
@@ -24,7 +25,7 @@ pub(super) struct Fault {
     pub(super) correction: fn(&Request, &mut Doubts) -> Verdict,
 }
 
-/// Whether the followers get the effect.
+/// Whether the followers get a command that the leader's store has replicated.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Keep,
@@ -39,8 +40,8 @@ impl Fault {
 }
 
 pub(super) const FAULTS: &[Fault] = &[
-    // A replica or an append-only file that replays `HPERSIST` after the field's old TTL has run
-    // out ignores the command.
+    // Rewrite the fields, because a replica or an append-only file ignores an `HPERSIST` that it
+    // replays after the field's old TTL has run out.
     // Test: a_late_hpersist_keeps_its_field
     Fault {
         since: &[(Redis, (7, 4))],
@@ -51,9 +52,9 @@ pub(super) const FAULTS: &[Fault] = &[
             Verdict::Keep
         },
     },
-    // An append-only file that replays `HINCRBY` after the field's TTL has run out counts from 0.
-    // That is visible only if the TTL was extended, so the workaround is triggered by the extension
-    // and not by each increment.
+    // A store counts from 0 if it replays `HINCRBY` from its append-only file after the field's TTL
+    // has run out. That is visible only if the TTL was extended. So rewrite the counters after an
+    // extension, and not after each increment.
     // Test: a_counter_with_an_extended_lifetime_survives_a_restart
     Fault {
         since: &[(Redis, (7, 4))],
@@ -66,8 +67,8 @@ pub(super) const FAULTS: &[Fault] = &[
             Verdict::Keep
         },
     },
-    // An append-only file that replays `HSETEX FXX` after a field's old TTL has run out writes
-    // nothing.
+    // Rewrite the fields, because a store writes nothing if it replays `HSETEX FXX` from its
+    // append-only file after a field's old TTL has run out.
     // Test: a_write_to_existing_fields_survives_a_restart
     Fault {
         since: &[(Redis, (8, 0))],
@@ -80,9 +81,9 @@ pub(super) const FAULTS: &[Fault] = &[
             Verdict::Keep
         },
     },
-    // The leader skips expired fields, but the effect lists them. A replica deletes them, and loses
-    // the key's TTL if that empties the hash. An effect with a single field is correct, because
-    // that field must have changed.
+    // The leader's store skips expired fields, but lists them in the replicated command. A replica
+    // deletes these fields, and loses the key's TTL if that empties the hash. A command with a
+    // single field needs no workaround, because that field must have changed.
     // Test: a_hash_has_one_lifetime_after_its_expired_field_was_deleted
     Fault {
         since: &[(Valkey, (9, 0))],
@@ -96,7 +97,8 @@ pub(super) const FAULTS: &[Fault] = &[
             Verdict::Keep
         },
     },
-    // The leader skips expired fields here too, but these effects make a replica revive them.
+    // The leader's store skips expired fields, but lists them in these replicated commands too. A
+    // replica then revives the fields, so delete them again.
     // Test: an_expired_field_does_not_return
     Fault {
         since: &[(Valkey, (9, 0))],
@@ -109,8 +111,8 @@ pub(super) const FAULTS: &[Fault] = &[
             Verdict::Keep
         },
     },
-    // The effect of `HSETEX` omits the key if the key's name is also the name of a condition, such
-    // as `NX`.
+    // The store replicates `HSETEX` without its key if the key's name is also the name of a
+    // condition, such as `NX`.
     // Test: a_key_that_is_named_like_an_option_reaches_the_followers
     Fault {
         since: &[(Valkey, (9, 0))],
@@ -119,7 +121,7 @@ pub(super) const FAULTS: &[Fault] = &[
         correction: restate_lost_key,
     },
     // `HSETEX` first replicates an `HDEL` of the expired fields. If the hash has no other field, a
-    // replica deletes the key and recreates it without its TTL.
+    // replica deletes the key and recreates it without its TTL. So rewrite the TTL.
     // Test: a_hash_keeps_its_lifetime_when_its_only_field_is_replaced
     Fault {
         since: &[(Redis, (8, 0)), (Valkey, (9, 0))],
@@ -132,8 +134,8 @@ pub(super) const FAULTS: &[Fault] = &[
             Verdict::Keep
         },
     },
-    // After `COPY`, the leader's copy has no expired fields. A replica's copy has them, and nothing
-    // ever deletes them.
+    // After `COPY`, the new hash has no expired fields on the leader. On a replica it has them, and
+    // nothing ever deletes them. So rewrite the new hash.
     // Test: a_copy_has_no_expired_fields
     Fault {
         since: &[(Valkey, (9, 0))],
@@ -144,9 +146,9 @@ pub(super) const FAULTS: &[Fault] = &[
             Verdict::Keep
         },
     },
-    // If `MSETEX` lists a key twice with an expiry time in the past, the key expires in between,
-    // and its `DEL` is replicated first. On a replica the condition `XX` then fails, so the other
-    // keys keep their old values.
+    // If `MSETEX` lists a key twice with an expiry time in the past, the key expires between the
+    // two writes. The store replicates that `DEL` before the `MSETEX`. On a replica the condition
+    // `XX` then fails, and the other keys keep their old values. So rewrite all the keys.
     // Test: a_repeated_key_that_expires_at_once_spares_no_other_key
     Fault {
         since: &[(Redis, (8, 4)), (Valkey, (9, 1))],
@@ -164,9 +166,9 @@ pub(super) const FAULTS: &[Fault] = &[
             Verdict::Keep
         },
     },
-    // `SORT` is replicated as a command, so each store sorts for itself. Members of a set with
-    // equal weights stay in the store's internal order, and a pattern may read a field that has
-    // expired in only one store.
+    // Rewrite the result of `SORT`, because each store sorts for itself and may get a different
+    // result. Set members with equal weights stay in the store's internal order. A pattern may also
+    // read a field that has expired in only one store.
     // Test: a_sorted_list_has_one_order
     Fault {
         since: &[(Redis, (6, 2)), (Valkey, (7, 2))],
@@ -181,8 +183,8 @@ pub(super) const FAULTS: &[Fault] = &[
             Verdict::Keep
         },
     },
-    // In a sorted set with different scores, a lexicographic range depends on the random shape of
-    // the store's skip list.
+    // Rewrite the result, because stores may disagree on a lexicographic range. In a sorted set
+    // with different scores, the range depends on the random shape of the store's skip list.
     // Test: a_range_of_names_is_the_same_in_all_replicas
     Fault {
         since: &[(Redis, (6, 2)), (Valkey, (7, 2))],
@@ -197,9 +199,10 @@ pub(super) const FAULTS: &[Fault] = &[
             Verdict::Keep
         },
     },
-    // Top-K decays its counters randomly. A t-digest merges its values whenever it is read or
-    // saved, so its content depends on when that happens. `DUMP` merges them, after which reads
-    // change nothing.
+    // Rewrite the whole key, because these types are not deterministic. Top-K decays its counters
+    // randomly. A t-digest merges its values whenever it is read or saved, so its content depends
+    // on when that happens. The rewrite's `DUMP` merges the values, after which reads change
+    // nothing.
     // Test: chance_and_the_clock_give_all_replicas_one_value, in `modules.rs`
     Fault {
         since: &[(Redis, (6, 2)), (Valkey, (7, 2))],
@@ -210,8 +213,8 @@ pub(super) const FAULTS: &[Fault] = &[
             Verdict::Keep
         },
     },
-    // Each store uses its own clock for a sample without a timestamp. The guard `TIMED_INCREMENT`
-    // makes that rare.
+    // Rewrite the time series after a sample without a timestamp, because each store would use its
+    // own clock. This is rare, because `TIMED_INCREMENT` adds a timestamp to the request.
     // Test: chance_and_the_clock_give_all_replicas_one_value, in `modules.rs`
     Fault {
         since: &[(Redis, (6, 2)), (Valkey, (7, 2))],
@@ -228,7 +231,8 @@ pub(super) const FAULTS: &[Fault] = &[
     },
 ];
 
-/// The rewrite of requests that this release needs, for the bugs that leave no usable effect.
+/// Returns the function that rewrites requests for this store release. It wraps risky commands in
+/// Lua code (*guards*), for the bugs that cannot be corrected from the replicated commands.
 pub(super) fn request_correction<const MODULES: usize>(release: Release) -> Rewrite {
     if release.is_at_least(Redis, (8, 0)) {
         |it| rewrite([LIBRARY_GUARDS, MODULE_GUARDS[MODULES]], it)
@@ -267,8 +271,8 @@ pub(super) fn request_correction<const MODULES: usize>(release: Release) -> Rewr
     }
 }
 
-/// The guards for function libraries. They do not depend on the current release, because a library
-/// outlives the release that loaded it. Redis 8 has all of these bugs.
+/// The guards that are added to function libraries. They do not depend on the store's current
+/// release, because a library stays loaded after an upgrade. Redis 8 has all of these bugs.
 pub(super) const LIBRARY_GUARDS: &[CallGuard] = &[
     SILENT_GROWTH,
     VECTOR_UPDATE,
@@ -297,10 +301,10 @@ pub(super) const WITH_CRASHING_JSON: usize = 2;
 
 pub(super) type Rewrite = fn(&[u8]) -> Option<Request>;
 
-/// `VADD` replicates nothing when it changes an existing element. So the guard removes the element
-/// and adds it again. Meanwhile a temporary second element keeps the set alive, with its settings
-/// and its TTL. The guard also drops the option `CAS`, because a store crashes when it loads that
-/// option from its append-only file.
+/// Guards against a bug of `VADD`, which replicates nothing when it changes an existing element.
+/// The guard's Lua code removes the element and adds it again. Meanwhile a temporary second element
+/// keeps the set alive, with its settings and its TTL. The guard also drops the option `CAS`,
+/// because a store crashes when it loads that option from its append-only file.
 // Tests: a_changed_vector_reaches_the_followers, a_vector_with_cas_survives_a_restart
 const VECTOR_UPDATE: CallGuard = CallGuard {
     command: "vadd",
@@ -309,10 +313,11 @@ const VECTOR_UPDATE: CallGuard = CallGuard {
     body: include_lua!("calls/vector_update.lua"),
 };
 
-/// A trim with `DELREF` or `ACKED` can leave an empty node in the stream's radix tree, and then no
-/// store can load the snapshot. With `MINID ~`, its effect also trims too little. So the guard
-/// deletes the entries with `XDELEX` instead, after validating the options with a trim of a missing
-/// key. It also does the work of [`EXACT_TRIM`].
+/// Guards against bugs of a stream trim with `DELREF` or `ACKED`. Such a trim can leave an empty
+/// node in the stream's radix tree, and then no store can load the snapshot. With `MINID ~`,
+/// replicas also trim too little. So the guard's Lua code deletes the entries with `XDELEX`
+/// instead. It first validates the options by trimming a key that does not exist. It also does the
+/// work of [`EXACT_TRIM`].
 // Test: a_stream_is_trimmed_alike
 const STREAM_TRIM: CallGuard = CallGuard {
     command: "xtrim",
@@ -329,9 +334,10 @@ const TRIMMING_ADD: CallGuard = CallGuard {
     ..STREAM_TRIM
 };
 
-/// An exact trim by `MINID` leaves an empty node in the stream's radix tree if only deleted entries
-/// follow in that node. So the guard extends the trim to the first entry that stays. Only Redis 8.8
-/// refuses to load such a node, but it may replace an older release, or load its backup.
+/// Guards against a bug of an exact trim by `MINID`. The trim leaves an empty node in the stream's
+/// radix tree if the rest of that node has only deleted entries. So the guard extends the trim to
+/// the first entry that stays. Only Redis 8.8 refuses to load an empty node. Older releases need
+/// the guard too, because Redis 8.8 may later load their files or backups.
 // Test: a_trim_leaves_no_node_without_entries
 const EXACT_TRIM: CallGuard = CallGuard {
     is_needed: has_exact_minid,
@@ -351,8 +357,9 @@ fn has_exact_minid(text: &[u8]) -> bool {
     })
 }
 
-/// `XDELEX DELREF` replicates nothing if it only removes pending entries. So the guard first
-/// removes them with `XACK`, after validating the options with a call for a missing key.
+/// Guards against a bug of `XDELEX DELREF`, which replicates nothing if it only removes pending
+/// entries. The guard's Lua code validates the options on a key that does not exist, and then
+/// removes the pending entries with `XACK` before the real call.
 // Test: a_deleted_entry_is_pending_in_no_replica
 const SILENT_RELEASE: CallGuard = CallGuard {
     command: "xdelex",
@@ -361,14 +368,14 @@ const SILENT_RELEASE: CallGuard = CallGuard {
     body: include_lua!("calls/silent_release.lua"),
 };
 
-/// `BITFIELD` creates or extends its string even if all its writes fail with an overflow, and then
-/// replicates nothing.
+/// Guards against a bug of `BITFIELD`. If all its writes fail with an overflow, it still creates or
+/// extends its string, but replicates nothing.
 // Test: a_string_grows_alike_when_a_bit_field_overflows
 const SILENT_GROWTH: CallGuard = CallGuard {
     command: "bitfield",
     is_needed: |it| contains(it, "overflow") && contains(it, "fail"),
-    // Lua would round the numbers in the answer, so direct requests are handled by `doubt_lengths`
-    // instead.
+    // Do not turn direct requests into scripts, because Lua would round the numbers in the answer.
+    // `doubt_lengths` handles those requests instead.
     takes_requests: false,
     body: include_lua!("calls/silent_growth.lua"),
 };
@@ -377,8 +384,9 @@ pub(super) fn grows_silently(release: Release) -> bool {
     release.is_at_least(Redis, (7, 0)) || release.is_at_least(Valkey, (7, 2))
 }
 
-/// Marks the length of each `BITFIELD` key as doubtful, also inside transactions and other wrapped
-/// requests. A value that merely looks like `BITFIELD` does no harm.
+/// Marks the length of each `BITFIELD` key for rewriting, also inside transactions and other
+/// wrapped requests. This is a plain text search. A value that merely looks like `BITFIELD` does no
+/// harm.
 pub(super) fn doubt_lengths(payload: &[u8], doubts: &mut Doubts) {
     let name = name_in(payload);
     let may_have_it = name.eq_ignore_ascii_case(b"bitfield") || name.starts_with(b"dyno_");
@@ -400,9 +408,9 @@ pub(super) fn doubt_lengths(payload: &[u8], doubts: &mut Doubts) {
     }
 }
 
-/// The store compares options only up to a NUL byte, so the effect of `HSETEX` also omits a key
-/// that begins like an option followed by a NUL. Such a key cannot be guessed for a correction, so
-/// the guard refuses it.
+/// Refuses `HSETEX` for a key that begins with an option's name and a NUL byte. The store compares
+/// options only up to a NUL, so it mistakes the key for an option and omits it from the replicated
+/// command. The engine could not guess the key afterwards to correct the replicas.
 // Test: a_key_that_cannot_reach_the_followers_is_refused
 const KEY_WITH_NUL: CallGuard = CallGuard {
     command: "hsetex",
@@ -411,9 +419,9 @@ const KEY_WITH_NUL: CallGuard = CallGuard {
     body: include_lua!("calls/key_with_nul.lua"),
 };
 
-/// `HPERSIST` on a key of another type announces one answer for each field, but sends a single
-/// error. That puts the connection out of sync. In a script, it breaks all later scripts until the
-/// store restarts.
+/// Guards against a bug of `HPERSIST` on a key that is not a hash. The store announces one answer
+/// for each field, but sends a single error. That puts the connection out of sync. In a script, it
+/// breaks all later scripts until the store restarts.
 // Test: hpersist_of_another_type_harms_no_other_request
 const SHORT_ANSWER: CallGuard = CallGuard {
     command: "hpersist",
@@ -426,7 +434,8 @@ const SHORT_ANSWER: CallGuard = CallGuard {
 };
 const MOST_WORDS_IN_LUA: usize = 7900;
 
-/// `HINCRBYFLOAT` by infinity fails, but leaves an empty hash in the leader's store.
+/// Guards against a bug of `HINCRBYFLOAT`. An increment by infinity fails, but leaves an empty hash
+/// in the leader's store.
 // Test: a_failed_increment_leaves_no_key
 const EMPTY_HASH: CallGuard = CallGuard {
     command: "hincrbyfloat",
@@ -435,8 +444,8 @@ const EMPTY_HASH: CallGuard = CallGuard {
     body: include_lua!("calls/empty_hash.lua"),
 };
 
-/// The guard adds the leader's time as an option. Correcting the key afterwards would replicate the
-/// whole time series.
+/// Adds the leader's time to `TS.INCRBY` as its timestamp, so that the replicas do not use their
+/// own clocks. Correcting the key afterwards would replicate the whole time series.
 // Test: chance_and_the_clock_give_all_replicas_one_value, in `modules.rs`
 const TIMED_INCREMENT: CallGuard = CallGuard {
     command: "ts.incrby",
@@ -450,8 +459,9 @@ const TIMED_DECREMENT: CallGuard = CallGuard {
     ..TIMED_INCREMENT
 };
 
-/// The dump of a Top-K contains each item only up to its first NUL byte, but with its full length.
-/// The next write then reads beyond that item, and may crash the store.
+/// Refuses Top-K items that contain a NUL byte. `DUMP` saves such an item only up to the NUL, but
+/// with its full length. The next write to the restored key then reads beyond the item, and may
+/// crash the store.
 // Test: what_a_ring_cannot_keep_safe_is_refused, in `modules.rs`
 const ITEM_WITH_NUL: CallGuard = CallGuard {
     command: "topk.add",
@@ -465,9 +475,9 @@ const COUNTED_ITEM_WITH_NUL: CallGuard = CallGuard {
     ..ITEM_WITH_NUL
 };
 
-/// The copy of a time series shares memory with its source, if the source has no labels and was
-/// loaded from a file or a dump. A replica then frees that memory twice, and does so again whenever
-/// it loads its append-only file.
+/// Refuses `COPY` of a time series. The copy shares memory with its source, if the source has no
+/// labels and was loaded from a file or a dump. A replica then frees that memory twice, and does so
+/// again whenever it loads its append-only file.
 // Test: a_copy_is_guarded_only_beside_time_series, in `mod.rs`
 const COPIED_SERIES: CallGuard = CallGuard {
     command: "copy",
@@ -477,7 +487,8 @@ const COPIED_SERIES: CallGuard = CallGuard {
         can crash the store: use DUMP and RESTORE') end return call(name, ...)",
 };
 
-/// `command/modules.rs` says why a ring refuses this command.
+/// Refuses `TS.CREATERULE` inside scripts too. `command/modules.rs` says why a ring refuses this
+/// command.
 // Test: what_a_ring_cannot_keep_safe_is_refused, in `modules.rs`
 const COMPACTION_RULE: CallGuard = CallGuard {
     command: "ts.createrule",
@@ -486,7 +497,8 @@ const COMPACTION_RULE: CallGuard = CallGuard {
     body: "return fail('ERR Dynomite: TS.CREATERULE is not supported: use the option AGGREGATION when you read')",
 };
 
-/// `command/modules.rs` says why a ring refuses this command.
+/// Refuses `BF.LOAD` inside scripts too, because valkey-bloom replicates it as an insertion of the
+/// whole payload as one item.
 // Test: what_a_ring_cannot_keep_safe_is_refused, in `modules.rs`
 const LOADED_FILTER: CallGuard = CallGuard {
     command: "bf.load",
@@ -495,12 +507,14 @@ const LOADED_FILTER: CallGuard = CallGuard {
     body: "return fail('ERR Dynomite: BF.LOAD is not supported: use DUMP and RESTORE')",
 };
 
-/// The version numbers that valkey-json 1.0.0, 1.0.1 and 1.0.2 report.
+/// The versions of valkey-json in which `JSON.MSET` can crash the store: 1.0.0, 1.0.1 and 1.0.2, as
+/// the module reports them.
 pub(super) const CRASHING_JSON: [u64; 3] = [10_000, 10_010, 10_002];
 
-/// The releases in [`CRASHING_JSON`] check all paths of a `JSON.MSET` first, and crash the store if
-/// an earlier write to the same key has removed a path. A function library outlives the module's
-/// version, so the guard checks the version itself when it runs.
+/// Guards against a `JSON.MSET` that lists a key twice. The versions in [`CRASHING_JSON`] check all
+/// paths first, and crash the store if the first write removes the path of the second. The guard's
+/// Lua code checks the module's version when it runs, because a function library stays loaded after
+/// an upgrade.
 // Test: a_repeated_document_is_refused_only_where_it_could_crash_the_store, in `modules.rs`
 const REPEATED_DOCUMENT: CallGuard = CallGuard {
     command: "json.mset",
@@ -516,13 +530,15 @@ const REPEATED_DOCUMENT: CallGuard = CallGuard {
     body: include_lua!("calls/repeated_document.lua"),
 };
 
-/// Handles an `HSETEX` effect that has lost its key. It is unknown which key that was, so the
-/// fields are rewritten in every key that is named like a condition.
+/// Handles an `HSETEX` that the store has replicated without its key. The key must have the name of
+/// a condition such as `NX`, but it is unknown which. So the leader rewrites the fields in every
+/// key with such a name.
 fn restate_lost_key(effect: &Request, doubts: &mut Doubts) -> Verdict {
     let has_number = effect.number(2).is_some();
-    // This is also a valid effect for the key `keepttl`.
+    // This form may have lost its key, but it is also a correct command for a key named `keepttl`.
     let is_ambiguous = effect.arg_is(1, "keepttl") && effect.arg_is(2, "fields");
-    // The store cannot parse its own effect for a key named `fields`. `HINCRBY` causes that effect.
+    // For a key named `fields`, the store replicates `HINCRBY` as an `HSETEX` that no store can
+    // parse.
     let is_unreadable = effect.arg_is(1, "fields") && !has_number;
     if !has_number && !is_ambiguous && !is_unreadable {
         return Verdict::Keep;
@@ -537,8 +553,8 @@ fn restate_lost_key(effect: &Request, doubts: &mut Doubts) -> Verdict {
         doubts.add(&key, Part::ExpiredFields, fields());
         doubts.add(&key, Part::Existence, []);
     }
-    // When the store loads that effect from its append-only file, it writes to the wrong key,
-    // rejects the effect, or fails to start.
+    // Have the append-only file rewritten too. When the store loads the broken command from that
+    // file, it writes to the wrong key, rejects the command, or fails to start.
     doubts.add_file();
     Verdict::Drop
 }
@@ -554,7 +570,8 @@ fn spellings(word: &str) -> impl Iterator<Item = Vec<u8>> {
     })
 }
 
-/// The argument positions of the fields and their values, and how many arguments each field has.
+/// The argument positions of a hash command's fields and their values, and how many arguments each
+/// field has.
 fn field_places(effect: &Request) -> (std::ops::Range<usize>, usize) {
     if effect.arg_is(0, "hdel") {
         return (2..effect.len(), 1);
@@ -573,7 +590,8 @@ fn fields(effect: &Request) -> impl Iterator<Item = &[u8]> {
     places.step_by(width).map(|at| effect.arg(at))
 }
 
-/// Whether the effect has this option. Some releases also accept options after the fields.
+/// Whether a replicated hash command has this option. Some releases also accept options after the
+/// fields.
 fn has_option(effect: &Request, option: &str) -> bool {
     let (places, _) = field_places(effect);
     let mut others = (2..places.start).chain(places.end.max(2)..effect.len());
