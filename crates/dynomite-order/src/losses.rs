@@ -1,5 +1,5 @@
-//! Records of the latest losses of acknowledged writes. Replicas exchange them, so that a record
-//! survives the process that has created it.
+//! Keeps records of the latest losses of acknowledged writes. Replicas exchange these records, so
+//! that a record survives the process that has created it.
 
 use bytes::Bytes;
 use dynomite_protocol::order::{Loss, LossCause};
@@ -11,8 +11,8 @@ use crate::wire::{Field, Sink};
 /// lost writes.
 const KEPT: usize = 16;
 
-/// The known records of losses. An empty rack name means this replica's own rack, whose name it
-/// does not know.
+/// The records of lost writes that this replica knows. A replica does not know its own rack's name,
+/// so an empty rack name means its own rack.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Losses {
     last: Vec<Loss>,
@@ -20,7 +20,8 @@ pub(crate) struct Losses {
 }
 
 impl Losses {
-    /// Counts further writes that this engine process has lost.
+    /// Adds `writes` to the number of acknowledged writes that this engine process has lost for
+    /// this cause.
     pub(crate) fn add(&mut self, now: Now, own: NodeId, cause: LossCause, writes: u64) {
         let mut loss = Self::record(now, own, cause, "");
         let known = self.last.iter().find(|it| it.id == loss.id);
@@ -28,8 +29,8 @@ impl Losses {
         self.merge(loss);
     }
 
-    /// Records a loss because a peer's engine has exited. All its peers create the same record, so
-    /// the records merge into one.
+    /// Records that writes were lost when the engine `ended` exited. Every peer of that engine
+    /// creates a record with the same id, so the loss is reported only once.
     pub(crate) fn note_end(&mut self, now: Now, ended: NodeId, rack: &str) {
         self.merge(Self::record(now, ended, LossCause::Ended, rack));
     }
@@ -44,7 +45,7 @@ impl Losses {
         }
     }
 
-    /// Merges the records that the replica in this rack has sent.
+    /// Adds the records of lost writes that a peer has sent. `rack` is the peer's rack.
     pub(crate) fn learn(&mut self, losses: Vec<Loss>, rack: &str) {
         let has_news = self.has_news;
         for loss in losses {
@@ -65,7 +66,7 @@ impl Losses {
         self.has_news = true;
     }
 
-    /// The records to send, if they are new or `is_due`.
+    /// Returns the records to send to the peers, if they have changed or `is_due` is set.
     pub(crate) fn take_news(&mut self, is_due: bool) -> Option<&[Loss]> {
         let is_due = std::mem::take(&mut self.has_news) || is_due;
         (is_due && !self.last.is_empty()).then_some(&self.last)

@@ -1,4 +1,5 @@
-//! What a replica asks of its host.
+//! Defines the actions that a replica asks for, because it does no IO itself. The replica's *host*,
+//! normally the engine, carries them out.
 
 use std::collections::VecDeque;
 
@@ -18,28 +19,30 @@ pub enum Output {
     /// Like `Send`, but no client waits for the message. The host may delay it briefly, but must
     /// keep the order of messages.
     Defer(PeerId, Message),
-    /// Send this over a [channel](crate::Replica::open_channel) to another datacenter, or drop it
-    /// if the channel is closed.
+    /// Send this over a [connection](crate::Replica::open_channel) to another datacenter, or drop
+    /// it if that connection is closed.
     Relay(CallerId, Message),
-    /// Close this channel.
+    /// Close this connection to another datacenter.
     HangUp(CallerId),
-    /// Pass this to the coordinator that has submitted operations.
+    /// Pass this reply to the engine that has submitted the operations.
     Reply(Waiter, Reply),
-    /// The outcome of [`request_cut`](crate::Replica::request_cut); `None` if it has failed.
+    /// The result of [`request_cut`](crate::Replica::request_cut): the log position at which the
+    /// store can be copied. `None` if the request has failed.
     Cut(CutId, Option<StoreCut>),
-    /// This replica has left the order, which was switched off.
+    /// Leader-based replication was switched off, and this replica has stopped taking part in it.
     Ended(Ending),
-    /// Only a replica with a [volume](crate::Replica::open_volume) asks for this.
+    /// Do this work on the volume. Only a replica with a [volume](crate::Replica::open_volume) asks
+    /// for it.
     Volume(VolumeJob),
 }
 
-/// The state of a replica's log when the order was switched off.
+/// The state of a replica's log when leader-based replication was switched off.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ending {
     pub position: OrderPosition,
-    /// The store has the last entry of an elected leader, and so every committed write.
+    /// Whether the store has the last entry of an elected leader, and so every committed write.
     pub is_complete: bool,
-    /// How many entries with effects the replica has after its commit index.
+    /// How many entries that change data the replica has after its commit index.
     pub uncommitted: u64,
 }
 
@@ -68,7 +71,8 @@ impl Outbox {
         self.push(Output::Relay(over, Message::new(body)));
     }
 
-    /// Sends to a peer or over a channel. A message to this replica itself is dropped.
+    /// Sends a message to a peer or to another datacenter. A message to this replica itself is
+    /// dropped.
     pub(crate) fn send_to(&mut self, recipient: Recipient, body: Body) {
         match recipient {
             Recipient::Peer(peer) => self.send(peer, body),
@@ -86,11 +90,13 @@ impl Outbox {
     }
 }
 
-/// Work on the volume. A hard state must not wait behind the jobs of the backlog.
+/// Work that the engine does on the volume for a replica. Saving the hard state (the persistent
+/// Raft state) must not wait behind the jobs for the log files (the backlog).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum VolumeJob {
-    /// Replace the hard state by these bytes, and then report [`VolumeEvent::HardStateSaved`]. They are
-    /// shorter than 512 bytes, and any bytes may follow them in the file.
+    /// Replace the hard state file's content with these bytes, and then report
+    /// [`VolumeEvent::HardStateSaved`]. They are shorter than 512 bytes, and any bytes may follow
+    /// them in the file.
     SaveHardState(Bytes),
     Backlog(BacklogJob),
 }
@@ -105,11 +111,13 @@ pub enum VolumeEvent {
     Changed(VolumeCondition),
 }
 
-/// What the host observes of the volume. It decides who leads and which writes are refused, never what commits.
+/// The volume's health, as the engine observes it. It decides which replica leads and which writes
+/// are refused, but never what commits.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct VolumeCondition {
-    /// Less than the [reserve](dynomite_protocol::store::volume::reserve) is free.
-    /// Leads to `VolumeFull`, not `VolumeNearlyFull`: see `dynomite-lifecycle/src/health/volume.rs`.
+    /// Whether less than the [reserve](dynomite_protocol::store::volume::reserve) is free. Despite
+    /// its name, this flag leads to the status reason `VolumeFull`, not `VolumeNearlyFull`. See
+    /// `dynomite-lifecycle/src/health/volume.rs`.
     pub is_nearly_full: bool,
     /// The error of a write that has failed although there was free space. It stays set until the
     /// volume accepts writes again.

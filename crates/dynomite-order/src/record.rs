@@ -1,4 +1,4 @@
-//! The record format, with a checksum, of everything that a replica writes to its volume.
+//! Encodes everything that a replica writes to its volume as records with a checksum.
 //!
 //! ```text
 //!   format │ length of the content │ content │ checksum of the three
@@ -13,7 +13,7 @@ use siphasher::sip::SipHasher13;
 
 use crate::wire::{Field, Sink};
 
-/// `tests/recorded/` has a sample of each file in this format.
+/// The version of the record format. `tests/recorded/` has a sample of each file in this format.
 const FORMAT: u64 = 1;
 /// Byte strings of at least this length are referenced instead of copied.
 const SHARED_BYTES: usize = 64 << 10;

@@ -1,4 +1,5 @@
-//! Repairs the affected keys after a follower's store has rejected an effect.
+//! Repairs the affected keys after a follower's store has rejected a replicated command (an
+//! *effect*).
 //!
 //! A store reports only that it has rejected something, not what. So all entries since its last
 //! check are in doubt.
@@ -12,13 +13,17 @@
 //! then executes R in place of 3 to 6. So does every other store that has not reached entry 3 when
 //! R arrives.
 //!
-//! If the leader is gone before it sends R, the replica has confirmed nothing after 2, and may drop
-//! those entries as if they had never arrived. But its store cannot undo them. So the replica
-//! *salvages* them: it replaces them by one entry of an unelected term, with its own store's values
-//! of their keys. That entry is an ordinary uncommitted suffix. A leader with a longer log
-//! [repairs](crate::repair) it, and if this replica wins, all stores get its values. A replica must
-//! not drop an entry that it has confirmed [on receipt](crate::rules::receipts). It copies a donor
-//! instead, or, if no replica can have the right values, appends its own values after that entry.
+//! The leader may be lost before it sends R. The replica has confirmed nothing after 2, so it may
+//! drop those entries, but its store cannot undo them. So the replica *salvages* them: it replaces
+//! them with one new entry that holds its own store's values of their keys.
+//!
+//! That entry belongs to no elected term, and is uncommitted. A leader with a longer log
+//! [overwrites](crate::repair) its keys. If this replica wins the election instead, all stores get
+//! its values.
+//!
+//! A replica must not drop an entry that it has [confirmed before executing
+//! it](crate::rules::receipts). It copies a donor instead. If no replica can have the right values,
+//! it keeps the entry, and appends its own values after it.
 
 use std::collections::BTreeSet;
 
@@ -29,8 +34,8 @@ use crate::limits::REPAIR_KEYS;
 use crate::log::{Log, Span};
 use crate::store::EffectFormat;
 
-/// The keys in the effects and requests of these entries. `None` if there are too many, or if the
-/// entries make changes that a repair entry cannot carry.
+/// Returns the keys that the entries in `span` have written or named in their requests. `None` if
+/// there are too many keys, or if the entries make changes that resending key values cannot repeat.
 pub(crate) fn keys_of(format: &dyn EffectFormat, log: &Log, span: Span) -> Option<BTreeSet<Bytes>> {
     let mut keys = BTreeSet::new();
     for entry in log.within(span) {
@@ -43,7 +48,8 @@ pub(crate) fn keys_of(format: &dyn EffectFormat, log: &Log, span: Span) -> Optio
     Some(keys)
 }
 
-/// The effects that bring a store up to the repair entry `number`. The store has the entries before
+/// Returns the commands that bring a store up to the repair entry `number`: first those without
+/// keys, such as flushes, and then the repair entry's key values. The store has the entries before
 /// `in_doubt`, an unknown part of the entries in `in_doubt`, and no later entry.
 pub(crate) fn shortcut(
     format: &dyn EffectFormat,

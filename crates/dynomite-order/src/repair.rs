@@ -1,4 +1,5 @@
-//! Undoes an uncommitted suffix that a store has already executed.
+//! Undoes entries that a replica's store has executed, but that the next leader does not have (an
+//! *uncommitted suffix*). The leader sends its own values of the keys that these entries wrote.
 //!
 //! ```text
 //!   leader    1 2 3 4'5'6'         the replica names entry 3 and the keys of 4 and 5
@@ -9,8 +10,9 @@
 //! The replica changes its log and its store only when it has both the entries and the values. If
 //! it appended the entries first, it could confirm a write without having its value.
 //!
-//! A suffix that changes a *definition*, such as a search index, is merged like any other. But
-//! restoring values cannot undo that change, so the replica then needs a full copy.
+//! A suffix may change a *definition*, such as a search index. Its writes are merged into the
+//! leader's log as usual. But restoring values cannot undo that change, so the replica then needs a
+//! full copy.
 
 use std::collections::BTreeSet;
 
@@ -55,8 +57,8 @@ pub(crate) fn has_definition<'a>(
     units(format, entries).any(|it| !it.definitions.is_empty())
 }
 
-/// Calls `intact` for each unit that has no `damaged` key. For every other unit, all its keys are
-/// added to `damaged`.
+/// Tracks how wrong values spread through atomic groups of commands (*units*). If a unit has a
+/// `damaged` key, all its keys are added to `damaged`. For every other unit, `intact` is called.
 fn spread(
     damaged: &mut BTreeSet<Bytes>,
     units: impl Iterator<Item = Unit>,
@@ -65,8 +67,9 @@ fn spread(
     units.filter(|unit| !unit.spreads(damaged)).for_each(intact);
 }
 
-/// The keys whose values the leader sends: the keys of the suffix, and all keys that the leader's
-/// later entries have combined with them, as `RENAME` does.
+/// Returns the keys whose values the leader must send to a joining replica. They are the keys that
+/// the replica's diverged entries wrote, and all keys that the leader's later entries have combined
+/// with them, as `RENAME` does.
 pub(crate) fn damaged_keys(
     format: &'static dyn EffectFormat,
     log: &Log,
@@ -75,8 +78,9 @@ pub(crate) fn damaged_keys(
     let mut damaged = join.keys.iter().cloned().collect();
     for entry in log.after(join.common.number) {
         let units = format.units(&entry.effects);
-        // The follower skips units with damaged keys, so its store cannot notice that an effect has
-        // omitted a key. So add the requests' keys too.
+        // Add the keys of the entry's requests too, in case a replicated command has omitted a key.
+        // The follower skips commands with damaged keys, so its store could not notice the
+        // omission.
         if units.filter(|unit| unit.spreads(&mut damaged)).count() > 0 {
             damaged.extend(entry.request_keys());
             spread(&mut damaged, format.units(&entry.effects), drop);
@@ -85,7 +89,8 @@ pub(crate) fn damaged_keys(
     damaged
 }
 
-/// The effects after `common`, for a follower's store in which the `damaged` keys are wrong.
+/// Returns the commands of the entries after `common`, for a follower's store in which the
+/// `damaged` keys have wrong values. Writes to those keys are left out.
 pub(crate) fn replay(
     format: &'static dyn EffectFormat,
     log: &Log,

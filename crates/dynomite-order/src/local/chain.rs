@@ -1,5 +1,6 @@
-//! The pending writes of one key, grouped into *lives*. A life runs from the key's creation or
-//! replacement until it is deleted, replaced or expires.
+//! Keeps the pending writes of one key, which are the local writes that the home has not confirmed
+//! yet. It groups them into *lives*. A life runs from the key's creation or replacement until the
+//! key is deleted, is replaced or expires.
 //!
 //! The home replays a write some time after the client got its answer, and the key's TTL may have
 //! run out in between. So a write is not replayed with its own expiry time, but with the last
@@ -24,29 +25,31 @@ const MOST_RESERVED: u64 = 1 << 20;
 pub(super) struct Chain {
     writes: VecDeque<Arc<LocalWrite>>,
     concurrent: ConcurrentWrites,
-    /// The last write that carries the key's complete value.
+    /// The last write that carries the key's complete value, such as a `SET`.
     last_whole: WriteId,
-    /// The last write that has extended the TTL, and the journal space that is reserved for
-    /// rescuing the key's value.
+    /// The last write that has extended the TTL, and the bytes that the journal reserves for a
+    /// *rescue*. A rescue is a copy of the key's value, from which the home restores the key if it
+    /// has expired there.
     reservation: Option<(WriteId, u64)>,
     after_rescue: Option<Box<AfterRescue>>,
     has_had_extension: bool,
 }
 
-/// The changes by concurrent writes while a rescue was pending. The home loses them if the key
-/// expires there, so the rescue must replay them.
+/// The changes that other datacenters have made to a key while its rescue (a copy of its value) was
+/// on the way to the home. The home loses these changes if the key expires there, so the rescue
+/// must replay them.
 #[derive(Debug, Clone, Default)]
 struct AfterRescue {
     last_rescue: WriteId,
     changes: Vec<(WriteId, Bytes)>,
     bytes: u64,
-    /// A change did not fit into the journal. Later changes may depend on it, so they are not kept
-    /// either.
+    /// Set once a change did not fit into the journal. Later changes may depend on that change, so
+    /// they are not kept either.
     is_full: bool,
 }
 
 impl Chain {
-    /// An empty chain for a key that has this expiry time at the home.
+    /// Creates an empty list of pending writes for a key that has this expiry time at the home.
     pub(super) fn new(expiry: Expiry) -> Self {
         let mut chain = Self::default();
         chain.concurrent.expiry = expiry;
@@ -79,8 +82,9 @@ impl Chain {
         self.reservation() + self.after_rescue.as_ref().map_or(0, |it| it.bytes)
     }
 
-    /// Keeps a concurrent change for the pending rescues, if it fits into `room`. Returns the bytes
-    /// that it uses.
+    /// Keeps another datacenter's change to the key, to replay it if the home restores the key from
+    /// a saved value (a rescue). The change must fit into `room` bytes. Returns the bytes that it
+    /// uses.
     pub(super) fn keep_change(&mut self, entry: LogIndex, command: &[u8], room: u64) -> u64 {
         let bytes = bytes_of_change(command);
         let Some(kept) = self.after_rescue.as_mut().filter(|it| !it.is_full) else {
@@ -100,8 +104,8 @@ impl Chain {
         bytes
     }
 
-    /// Drops the kept changes, because the log may be read again and no change must be applied
-    /// twice. Returns the bytes freed.
+    /// Drops the changes that `keep_change` has kept, because the log may be read again and no
+    /// change must be applied twice. Returns the bytes freed.
     pub(super) fn forget_changes(&mut self) -> u64 {
         self.after_rescue.as_mut().map_or(0, |it| {
             (it.changes, it.is_full) = (Vec::new(), false);
@@ -109,8 +113,8 @@ impl Chain {
         })
     }
 
-    /// Drops the kept changes after `entry`, and returns the bytes freed. `None` if the chain keeps
-    /// no changes.
+    /// Drops the changes that `keep_change` has kept from log entries after `entry`, and returns
+    /// the bytes freed. Returns `None` if no changes are being kept for this key.
     pub(super) fn rewind_changes(&mut self, entry: LogIndex) -> Option<u64> {
         let kept = self.after_rescue.as_mut().filter(|it| !it.is_full)?;
         let start = kept
@@ -125,8 +129,9 @@ impl Chain {
         Some(freed)
     }
 
-    /// The changes that are missing from a rescue's value: earlier changes that were still in
-    /// flight from other racks, and concurrent writes.
+    /// Returns the commands that are missing from `rescue`, a saved copy of the key's value. They
+    /// are earlier changes that were still in flight from other racks, and changes by other
+    /// datacenters.
     pub(super) fn missed_by(&self, rescue: &LocalWrite, life: &Life) -> Vec<Bytes> {
         if rescue.kind != WriteKind::Rescue {
             return Vec::new();
@@ -151,8 +156,8 @@ impl Chain {
 
     pub(super) fn insert(&mut self, write: Arc<LocalWrite>) {
         self.has_had_extension |= write.is_extension();
-        // No space is reserved for a very large key, because its reservation would block all other
-        // writes.
+        // Reserve no journal space for a copy of a very large key, because that reservation would
+        // block all other writes.
         if (1..=MOST_RESERVED).contains(&write.reserves) {
             self.reservation = self.reservation.max(Some((write.id, write.reserves)));
         }
@@ -178,19 +183,19 @@ impl Chain {
         }
     }
 
-    /// Whether this write extends the TTL, and would be lost if the key expired at the home before
-    /// the write arrives.
+    /// Whether the key's value must be saved for the home (*rescued*). That is so if this write
+    /// extends the TTL, and would be lost if the key expired at the home before the write arrives.
     pub(super) fn needs_rescue(&self, write: &LocalWrite) -> bool {
         write.is_extension() && self.last_whole < write.id && !self.concurrent.overwrite(write)
     }
 
-    /// Whether this write is a rescue for a TTL extension that the home has kept after all. Such a
-    /// rescue could undo a later, shorter TTL.
+    /// Whether this write is a rescue that is not needed, because the home has kept the TTL
+    /// extension after all. Executing the rescue could undo a later, shorter TTL.
     pub(super) fn is_needless(&self, write: &LocalWrite) -> bool {
         write.kind == WriteKind::Rescue && !self.has_had_extension
     }
 
-    /// When the key's current life began; 0 if that was before the pending writes.
+    /// When the key was last created or replaced. Returns 0 if that was before the pending writes.
     pub(super) fn began_at(&self) -> u64 {
         let own = self.last_life().filter(|(it, _)| it.is_own());
         self.concurrent
@@ -198,16 +203,17 @@ impl Chain {
             .max(own.map_or(0, |(it, _)| it.first().time))
     }
 
-    /// The lives of the key, oldest first, without the writes that a concurrent write has
-    /// overwritten.
+    /// Splits the pending writes into [`Life`]s, oldest first. A new life begins when the key is
+    /// created or replaced. Leaves out the writes that another datacenter has overwritten.
     pub(super) fn lives(&self) -> Vec<Life<'_>> {
         self.lives_from(0)
     }
 
-    /// The last life, and whether it builds on the home's value of the key.
+    /// Returns the key's last [`Life`], and whether that life builds on the home's value of the
+    /// key.
     fn last_life(&self) -> Option<(Life<'_>, bool)> {
-        // Start at the last replacement, so that a key that is set again and again does not cost a
-        // walk of its whole chain.
+        // Start at the last write that replaces the key. Otherwise a key that is set again and
+        // again would cost a walk of all its pending writes.
         let replaces =
             |it: &Arc<LocalWrite>| it.kind == WriteKind::Replace && !self.concurrent.overwrite(it);
         let start = self.writes.iter().rposition(replaces);
@@ -235,7 +241,8 @@ impl Chain {
         lives
     }
 
-    /// The steps that give an empty overlay the key's value.
+    /// Returns the commands that build the key's *overlay*: a temporary copy of the home's value
+    /// with the pending writes applied. The overlay must be empty beforehand.
     pub(super) fn overlay(&self, key: &Bytes, unix_millis: u64) -> Vec<Step> {
         let copy = Step::Copy(key.clone());
         let Some((life, is_on_home)) = self.last_life() else {
@@ -276,7 +283,7 @@ fn has_whole_value(write: &LocalWrite) -> bool {
 /// expires.
 #[derive(Debug)]
 pub(super) struct Life<'a> {
-    /// Never empty.
+    /// The writes of this life, oldest first. Never empty.
     writes: Vec<&'a LocalWrite>,
     until: Expiry,
     /// The expiry time by this life's writes alone. Unlike `until`, it ignores later changes at the
@@ -328,7 +335,7 @@ impl<'a> Life<'a> {
         }
     }
 
-    /// Adopts an expiry time that another datacenter has set.
+    /// Adopts the key's expiry time at the home, if another datacenter has set that time.
     fn follow_home(&mut self, concurrent: &ConcurrentWrites) {
         if concurrent.touched_at == 0
             || concurrent.expiry == Expiry::ABSENT
@@ -353,17 +360,18 @@ impl<'a> Life<'a> {
         self.writes[0]
     }
 
-    /// The expiry time with which a write of this life is delivered to the home.
+    /// Returns the expiry time with which `write` is sent to the home.
     ///
-    /// For a partial change, the home uses this time only if the key no longer exists there. The
-    /// log does not show when a pop has emptied a key, so an expiry time from another datacenter
-    /// may belong to a key that is gone. It counts only if a client here has seen it.
+    /// For a partial change, such as `HSET`, the home uses this time only if the key no longer
+    /// exists there. An expiry time from another datacenter then counts only if a client here has
+    /// seen it. The reason is that the log does not show when a pop has emptied a key, so that time
+    /// may belong to a key that is gone.
     pub(super) fn until_for(&self, write: &LocalWrite) -> Expiry {
         if write.kind != WriteKind::Change || self.expiry_set_at.is_some() {
             self.until
         } else if self.is_own() {
-            // Use the later time, because the home drops the writes of a new life that has expired,
-            // even if the key still exists there.
+            // Use the later time. If these writes have created the key and the time has passed, the
+            // home drops them, even if the key still exists there.
             self.until.max(self.seen)
         } else if self.seen == Expiry::NEVER && write.after != Expiry::ABSENT {
             write.after
@@ -372,7 +380,8 @@ impl<'a> Life<'a> {
         }
     }
 
-    /// Whether a pending write has begun this life, by creating or replacing the key.
+    /// Whether the first of these pending writes has created or replaced the key, so that they do
+    /// not build on the home's value.
     pub(super) fn is_own(&self) -> bool {
         self.first().kind == WriteKind::Replace || self.first().before == Expiry::ABSENT
     }

@@ -1,4 +1,5 @@
-//! Last-writer-wins between a key's pending writes and the concurrent writes of other datacenters in the log.
+//! Resolves conflicts by last-writer-wins. A conflict is between a local write that the home has
+//! not confirmed yet, and a write of another datacenter to the same key.
 //!
 //! For example, this datacenter answers `SET k` at 10:00 during a partition, and the home deletes
 //! `k` at 10:01. The `SET` arrives at 10:05 and is dropped. Two partial changes, such as two
@@ -15,8 +16,8 @@ use super::write::{Author, LocalWrite, WriteId};
 use crate::log::{Entry, Log};
 use crate::store::Outcome;
 
-/// What the home has done with each write of a delivery. The record is attached to the delivery's
-/// log entry.
+/// Says what the home has done with each write of a *delivery*, which is a batch of local writes
+/// from one datacenter. The home attaches this record to the delivery's log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct DeliveryRecord {
     pub versions: VersionVector,
@@ -24,7 +25,7 @@ pub(super) struct DeliveryRecord {
 }
 
 impl DeliveryRecord {
-    /// Whether the delivery came from this author's datacenter.
+    /// Whether the delivery came from the datacenter of the replica `author`.
     pub(super) fn is_for(&self, author: Author) -> bool {
         self.rows
             .iter()
@@ -37,37 +38,38 @@ pub(super) struct Row {
     pub id: WriteId,
     pub key: Bytes,
     pub kind: WriteKind,
-    /// The key's expiry time afterwards.
+    /// The key's expiry time at the home after the write.
     pub expiry: Expiry,
-    /// If neither flag is set, the write arrived after its key had expired, or a rescue has
-    /// replaced it.
+    /// Whether the home has executed the write, and whether the write has lost a conflict. If
+    /// neither flag is set, the write arrived after its key had expired, or a rescue (a saved copy
+    /// of the key's value) has replaced it.
     pub is_executed: bool,
     pub is_overwritten: bool,
 }
 
 impl Row {
-    /// Whether a client's write is lost. A rescue that was skipped because of a concurrent write
-    /// does not count.
+    /// Whether a client's write is lost. A rescue that the home has skipped because of another
+    /// datacenter's write does not count as a loss.
     pub(super) fn is_loss(&self) -> bool {
         self.is_overwritten && (self.kind != WriteKind::Rescue || self.is_executed)
     }
 
-    /// Handles the outcomes of the steps of this row's write. The last outcome may be the key's
-    /// expiry time.
+    /// Updates this row from the store's replies to the commands of its write. The last reply may
+    /// be the key's expiry time.
     pub(super) fn handle_outcomes(&mut self, outcomes: &[Outcome]) {
-        // The usual cause of an error is that another datacenter has given the key a value of
-        // another type.
+        // Count an error as a lost conflict, because its usual cause is that another datacenter has
+        // given the key a value of another type.
         self.is_overwritten |= outcomes.iter().any(|it| it.error().is_some());
         if let [Outcome::Error(_), ..] = outcomes {
             self.is_executed = false;
-            // A failed rescue loses the client's TTL extension. It is recorded as such, because
-            // engines of all releases count that as a loss.
+            // If restoring the key (a rescue) fails, the client's TTL extension is lost. Record a
+            // failed `Expire`, because engines of all releases count that as a loss.
             if self.kind == WriteKind::Rescue {
                 self.kind = WriteKind::Expire;
             }
         }
-        // Do not record a key that the write has emptied as absent: it would look expired, and a
-        // rescue would recreate it.
+        // If the write has emptied the key, do not record the key as absent. The key would look
+        // expired, and a later rescue would recreate it.
         if let [.., Outcome::Number(time)] = *outcomes
             && !(self.is_executed && Expiry(time) == Expiry::ABSENT)
         {
@@ -76,11 +78,11 @@ impl Row {
     }
 }
 
-/// An entry of the home's log, decoded to find the writes that are concurrent with one datacenter's
-/// pending writes.
+/// A decoded entry of the home's log. It is used to find the writes of other datacenters that
+/// conflict with one datacenter's unconfirmed local writes.
 pub(super) struct ForeignEntry {
     pub(super) record: Option<DeliveryRecord>,
-    /// Empty if the entry is a delivery from that datacenter itself.
+    /// The entry's changes to keys. Empty if the entry holds that datacenter's own local writes.
     pub(super) effects: Vec<Effect>,
 }
 
@@ -89,14 +91,16 @@ impl ForeignEntry {
         Self::read_unless(entry, format, |it| it.is_for(own))
     }
 
-    /// Decodes an entry. For a delivery, skips the effects if `is_enough` accepts its record.
+    /// Decodes an entry. If the entry holds delivered local writes and `is_enough` accepts their
+    /// `DeliveryRecord`, the entry's commands are not decoded.
     pub(super) fn read_unless(
         entry: &Entry,
         format: &dyn LocalFormat,
         is_enough: impl FnOnce(&DeliveryRecord) -> bool,
     ) -> Self {
         let record = entry.attachment::<DeliveryRecord>();
-        // A repair entry repeats values that earlier entries have written.
+        // Skip an entry that repairs a replica's keys, because it only repeats values that earlier
+        // entries have written.
         let is_repair = entry.repairs().is_some_and(|it| !it.is_empty());
         let effects = if is_repair || record.as_ref().is_some_and(is_enough) {
             Vec::new()
@@ -106,8 +110,8 @@ impl ForeignEntry {
         Self { record, effects }
     }
 
-    /// The entry's writes, except those of a rescue. A rescue repeats changes that are already in
-    /// earlier entries.
+    /// Returns the entry's writes, except those that restore an expired key (a rescue). A rescue
+    /// only repeats changes that are already in earlier entries.
     pub(super) fn new_writes(&self) -> impl Iterator<Item = &KeyWrite> {
         let rows = self.record.iter().flat_map(|it| &it.rows);
         let rescued: BTreeSet<_> = rows
@@ -127,8 +131,8 @@ pub(super) fn written_at(log: &Log, number: LogIndex) -> Option<u64> {
     (tally.writes != log.tally_at(number.back(1)).writes).then_some(tally.written_at)
 }
 
-/// When other datacenters last replaced a key, changed its value, or wrote it in any way. Each time
-/// also covers the kinds of write that are listed before it.
+/// What other datacenters have done to one key: when they last replaced it, changed its value, or
+/// wrote it in any way. A replacement also counts as a change, and both count as a write.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct ConcurrentWrites {
     pub replaced_at: u64,
@@ -143,7 +147,8 @@ pub(super) struct ConcurrentWrites {
 }
 
 impl ConcurrentWrites {
-    /// Handles an effect with its [`written_at`]. Returns false if it is an expiry or an eviction.
+    /// Records one replicated command for the key. `time` is the [`written_at`] of its entry.
+    /// Returns false if the command is an expiry or an eviction.
     pub(super) fn note_effect(
         &mut self,
         kind: WriteKind,
@@ -152,7 +157,8 @@ impl ConcurrentWrites {
     ) -> bool {
         let has_expired =
             expiry == Some(Expiry::ABSENT) && time.is_none_or(|it| self.expiry.has_passed(it));
-        // A partial change creates a missing key. A client's deletion is logged as two effects, and
+        // A partial change, such as `HSET`, creates a missing key. But keep the key absent on a
+        // replacement without an expiry time: a client's deletion is logged as two commands, and
         // the second must not count as creating the key.
         let kept =
             Some(self.expiry).filter(|it| *it != Expiry::ABSENT || kind == WriteKind::Replace);
@@ -169,7 +175,8 @@ impl ConcurrentWrites {
         self.note(WriteKind::Replace, time.unwrap_or(0));
     }
 
-    /// Handles a delivered write. A write from the same datacenter as `own` is not concurrent.
+    /// Records a local write that has reached the home. A write from the same datacenter as `own`
+    /// causes no conflict.
     pub(super) fn note_row(&mut self, row: &Row, own: Author) {
         let is_own = row.id.author.datacenter() == own.datacenter();
         // A write from this datacenter has recreated the key at the home, so the earlier expiry no
@@ -201,7 +208,8 @@ impl ConcurrentWrites {
     }
 
     pub(super) fn overwrite(&self, write: &LocalWrite) -> bool {
-        // One rack may rescue a key while another deletes it.
+        // Drop a saved copy of the key (a rescue) that has missed this datacenter's last deletion
+        // or replacement. One rack may save the key while another rack deletes it.
         if write.kind == WriteKind::Rescue && !write.has_seen(self.ended_by) {
             return true;
         }
@@ -242,7 +250,8 @@ mod tests {
         }
     }
 
-    /// Otherwise an overlay would treat the deleted key as a key without a TTL.
+    /// Tests that a deleted key stays absent. Otherwise a local copy of the key (an overlay) would
+    /// treat it as an existing key without a TTL.
     #[test]
     fn a_deleted_key_stays_absent_until_a_change_creates_it() {
         let mut concurrent = ConcurrentWrites::default();

@@ -1,5 +1,5 @@
-//! A *delivery* is a batch of pending writes for the home. This module decides how the home
-//! executes each write.
+//! Decides how the home executes each write of a *delivery*. A delivery is a batch of local writes
+//! that a datacenter has already acknowledged, and now sends to the home.
 
 use std::sync::Arc;
 
@@ -11,15 +11,17 @@ use super::versions::VersionVector;
 use super::write::{Author, LocalWrite, WriteId};
 use crate::log::Cursor;
 
-/// A key with a shorter TTL may expire between the home's read of its expiry time and the
-/// transaction. The first limit is the likely case, and the second the worst case.
+/// The home first reads a key's expiry time, and then writes the key in a transaction. A key with a
+/// shorter TTL than this may expire in between. The first limit is the likely case, and the second
+/// the worst case.
 const LIKELY_EXPIRY_MARGIN_MS: u64 = 50;
 const WORST_CASE_EXPIRY_MARGIN_MS: u64 = 60_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Delivery {
     pub sender: Author,
-    /// The last log entry that the sender has read, and the version vector at that entry.
+    /// The last entry of the home's log that the sender has read, and the version vector of the
+    /// local writes that the home had executed by then.
     pub seen: Cursor,
     pub versions: VersionVector,
     /// The writes of the sender's earlier deliveries, which the home must have executed first.
@@ -27,26 +29,27 @@ pub(super) struct Delivery {
     pub items: Vec<Item>,
 }
 
-/// A write, with what the sender knows of its key. See [`Life`](super::chain::Life).
+/// One write of a delivery, with what the sender knows about the key's expiry time and conflicts.
+/// See [`Life`](super::chain::Life).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Item {
     pub write: Arc<LocalWrite>,
     pub concurrent: ConcurrentWrites,
     pub until: Expiry,
-    /// The pending write that has created or replaced the key, and so begun this write's life, if
-    /// any.
+    /// The pending write that has created or replaced the value that this write belongs to, if any.
     pub birth: Option<WriteId>,
-    /// A later rescue includes the result of this write, or a later complete value makes this TTL
-    /// extension unnecessary.
+    /// Whether a later write covers this write. Either a later *rescue* (a copy of the key's value
+    /// that restores the key if it has expired) includes the result, or a later complete value
+    /// makes this TTL extension unnecessary.
     pub is_rescued: bool,
-    /// For a TTL extension: unless it reaches the home before this time, the sender rescues the
-    /// key's value.
+    /// For a TTL extension: the time by which it must reach the home. Otherwise the sender rescues
+    /// the key's value.
     pub deadline: Expiry,
     pub missed: Vec<Bytes>,
 }
 
 impl Item {
-    /// Converts its expiry times to a clock that is `ahead_ms` ahead of the sender's.
+    /// Converts the item's expiry times to a clock that is `ahead_ms` ahead of the sender's clock.
     pub(super) fn shift(&mut self, ahead_ms: i64) {
         if ahead_ms == 0 {
             return;
@@ -71,7 +74,7 @@ impl Item {
     }
 
     /// Whether this write extends the TTL of a key that has already expired at the home, and no
-    /// rescue follows.
+    /// later copy of the value (a rescue) will restore the key.
     pub(super) fn is_lost_extension(&self, found: Expiry, unix_millis: u64) -> bool {
         self.write.is_extension()
             && found == Expiry::ABSENT
@@ -79,8 +82,8 @@ impl Item {
             && !self.until.has_passed(unix_millis)
     }
 
-    /// The steps that execute the write at the home. `expiry` is the key's expiry time there, and
-    /// is updated to the time after these steps.
+    /// Returns the commands that execute the write at the home. `expiry` is the key's expiry time
+    /// there, and is updated to the expiry time after these commands.
     pub(super) fn steps(
         &self,
         concurrent: &ConcurrentWrites,
@@ -96,12 +99,13 @@ impl Item {
             self.until
         };
         let (is_over, is_absent) = (until.has_passed(unix_millis), *expiry == Expiry::ABSENT);
-        // The sender may not know yet that an earlier delivery has begun the life here.
+        // Check `executed` too, because the sender may not know yet that the home has executed the
+        // write that created the key.
         let is_new_life = self.birth.is_some_and(|it| !executed.has(it));
         let run = Step::Run(write.command.clone());
         let set = |time| Step::SetExpiry(write.key.clone(), time);
-        // A key that is gone before its expiry time was emptied, for example by a pop, and must not
-        // be recreated.
+        // Restore a key only if it has expired or is about to. A key that is gone before its expiry
+        // time was emptied, for example by a pop, and must not be recreated.
         let soon = unix_millis + LIKELY_EXPIRY_MARGIN_MS;
         let is_ending = expiry.has_passed(soon)
             && (concurrent.has_expired || concurrent.expiry.has_passed(soon));
@@ -142,15 +146,16 @@ impl Item {
         if creates {
             *expiry = until;
         }
-        // If the key has expired since its expiry time was read, the change recreates it without a
-        // TTL. So set the time again.
+        // Set the expiry time again if the key is new or expires soon. If the key has expired since
+        // its expiry time was read, the change recreates it without a TTL.
         if creates && until != Expiry::NEVER
             || expiry.has_passed(unix_millis + WORST_CASE_EXPIRY_MARGIN_MS)
         {
             steps.push(set(*expiry));
         } else if *expiry != Expiry::NEVER && until != Expiry::NEVER {
-            // The key may still be gone: evicted, emptied by an earlier write, or not restored by
-            // its rescue.
+            // Set the expiry time if the key has none, because the change may have recreated the
+            // key. The key may have been evicted or emptied by an earlier write, or restoring it
+            // may have failed.
             steps.push(Step::SetMissingExpiry(write.key.clone(), until));
         }
         // This change has emptied the key, so the next change must not restore the old expiry time.

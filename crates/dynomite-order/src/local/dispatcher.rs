@@ -1,5 +1,6 @@
-//! At-least-once delivery: sends the pending writes to the home's leader, and resends them if they
-//! do not appear in its log.
+//! Sends this datacenter's unconfirmed (*pending*) local writes to the home's leader, in batches
+//! called *deliveries*. It resends the writes if they do not appear in the leader's log, so each
+//! write arrives at least once.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -37,8 +38,8 @@ pub(super) fn leader(view: &View) -> Option<(Recipient, Term)> {
     }
 }
 
-/// Whether this replica is the preferred sender of deliveries. If replicas disagree about that, it
-/// only costs extra traffic.
+/// Whether this replica is the one that normally sends its datacenter's local writes to the home.
+/// If replicas disagree about that, it only costs extra traffic.
 fn is_preferred(view: &View) -> bool {
     let has_better = view
         .group
@@ -51,10 +52,11 @@ fn is_preferred(view: &View) -> bool {
 pub(super) struct Dispatcher {
     leader: Option<(Recipient, Term)>,
     sent: VersionVector,
-    /// The last write and the size of each delivery that has not yet appeared in the log.
+    /// For each batch that was sent to the home and has not yet appeared in the log, its last write
+    /// and its size.
     open: VecDeque<(WriteId, u64)>,
-    /// The oldest pending write, and for how many ticks it has been the oldest while a leader was
-    /// reachable.
+    /// The oldest write that the home has not confirmed, and for how many ticks it has been the
+    /// oldest while a leader was reachable.
     oldest: Option<WriteId>,
     stalled: u32,
     /// Ticks since the last progress or retry.
@@ -104,7 +106,7 @@ impl Dispatcher {
         refusal.or((self.stalled >= 10 * REDELIVERY_TIMEOUT_TICKS).then(|| silence.to_owned()))
     }
 
-    /// The home's leader, if this replica should send deliveries now.
+    /// Returns the home's leader, if this replica should send it local writes now.
     pub(super) fn recipient(&self, view: &View, is_awaited: bool) -> Option<Recipient> {
         let steps_in = is_awaited || self.stalled >= REDELIVERY_TIMEOUT_TICKS;
         self.leader
@@ -112,8 +114,8 @@ impl Dispatcher {
             .map(|(it, _)| it)
     }
 
-    /// The next delivery: the writes that the home must already have, and the next pending writes
-    /// before `end`.
+    /// Builds the next batch for the home. Returns the writes that the home must already have, and
+    /// the next unsent writes before `end`.
     pub(super) fn next(
         &mut self,
         journal: &Journal,
@@ -133,8 +135,9 @@ impl Dispatcher {
             let chain = journal.chain(&write.key)?;
             let is_at_risk = chain.needs_rescue(write);
             let is_near = write.before.has_passed(unix_millis + RESCUE_MARGIN_MS / 2);
-            // Wait for the rescue only for a limited time, because the key may be gone, or too
-            // large for the journal.
+            // If the key is about to expire at the home, hold its TTL extension back until the
+            // key's value is saved (rescued). Wait only for a limited time, because the key may be
+            // gone, or too large for the journal.
             let awaits_rescue = is_at_risk
                 && is_near
                 && unix_millis < write.before.0.saturating_add(RESCUE_MARGIN_MS);

@@ -1,5 +1,7 @@
-//! Executes local requests and rescues on the store's overlays, and adds their writes to the
-//! journal.
+//! Executes the requests that this datacenter answers without the home. They run on *overlays*,
+//! which are temporary copies of keys in the store. Their writes go into the *journal*, the queue
+//! of writes for the home. This module also reads the values of keys that may expire at the home
+//! too early (*rescues*).
 //!
 //! A write counts only once it is in the journal. Until then it may be executed again, here or at another replica.
 
@@ -22,14 +24,15 @@ use crate::interface::{NodeId, Now};
 use crate::limits::{LOCAL_TRANSACTIONS, RESCUE_MARGIN_MS};
 use crate::store::{Outcome, Outcomes};
 
-/// The purpose of one part of a transaction.
+/// What one part of a store transaction is for. It decides how the store's replies are handled.
 #[derive(Debug, Clone)]
 enum Purpose {
     Reset,
     Upkeep,
     Build(Bytes),
     Request(Request),
-    /// The key, and the [`time`](LocalWrite::time) and [`includes`](LocalWrite::includes) of its rescue.
+    /// Reads a key's value for a rescue. Holds the key, and the [`time`](LocalWrite::time) and
+    /// [`includes`](LocalWrite::includes) of the rescue.
     Rescue(Bytes, u64, VersionVector),
 }
 
@@ -48,18 +51,20 @@ impl Purpose {
 #[derive(Debug, Clone)]
 struct Part {
     purpose: Purpose,
-    /// The index of the part's first step, or `None` if the part is the first in its transaction.
+    /// The index of the part's first command in its transaction, or `None` if the part is the
+    /// first.
     start: Option<usize>,
 }
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Executor {
-    /// Whether the store allows overlays.
+    /// Whether the store accepts writes to overlays (the temporary copies of keys for local
+    /// writes).
     is_open: bool,
     overlays: Overlays,
     unsent: Vec<Transaction>,
     open: VecDeque<Part>,
-    /// The journal space that the requests in flight need.
+    /// The bytes that the requests in flight will need in the journal of local writes.
     open_bytes: u64,
     /// The store has failed to prepare the overlays, so all transactions in flight fail with this
     /// error.
@@ -67,8 +72,8 @@ pub(super) struct Executor {
     obstacle: Option<Bytes>,
     last_rejection: Option<Gist>,
     rescues: BTreeSet<Bytes>,
-    /// The number of overlay builds in flight. An overlay must be built at a known log position, so
-    /// builds alternate with applying entries.
+    /// The number of overlays that the store is building. An overlay must be built at a known log
+    /// position, so the store applies no entries meanwhile.
     builds: usize,
     may_build: bool,
     awaits_feed: bool,
@@ -103,8 +108,8 @@ impl Executor {
         std::mem::take(&mut self.unsent)
     }
 
-    /// Queues a transaction. Consecutive work on the overlays is joined into one transaction, which
-    /// saves four commands for each part.
+    /// Queues a transaction for the store. Consecutive work on the overlays (temporary key copies)
+    /// is joined into one transaction, which saves four commands for each joined part.
     fn send(&mut self, transaction: Transaction, purpose: Purpose) {
         let shares =
             purpose.may_share() && self.open.back().is_some_and(|it| it.purpose.may_share());
@@ -119,8 +124,8 @@ impl Executor {
         self.open.push_back(Part { purpose, start });
     }
 
-    /// Begins or ends the use of overlays. Both delete all overlays, because a copy or a restart
-    /// may have left stale overlays in the store.
+    /// Switches the store's overlays (temporary key copies) on or off. Either way, all overlays are
+    /// deleted, because a full copy or a restart may have left stale overlays in the store.
     pub(super) fn set_open(&mut self, allows: bool) {
         if self.is_open != allows && self.is_idle() {
             (self.is_open, self.overlays, self.awaits_feed) = (allows, Overlays::default(), false);
@@ -157,8 +162,8 @@ impl Executor {
         self.is_open && self.failure.is_none() && self.open.len() < LOCAL_TRANSACTIONS
     }
 
-    /// Builds the key's overlay if needed and possible. Returns whether the overlay is up to date
-    /// for the next transaction.
+    /// Builds the key's overlay (its temporary copy with the local writes applied) if needed and
+    /// possible. Returns whether the overlay is up to date for the next transaction.
     fn prepare_key(&mut self, now: Now, key: &Bytes, journal: &Journal) -> bool {
         let chain = journal.chain(key);
         let is_right = self.overlays.try_use(now, key, chain);
@@ -189,7 +194,8 @@ impl Executor {
             .any(|it| journal.chain(it).is_some() || self.overlays.has_open_write(it))
     }
 
-    /// Builds the overlays that a request needs. Returns whether it may be executed now.
+    /// Builds the overlays (temporary key copies) that a request needs. Returns whether the request
+    /// may be executed now.
     pub(super) fn prepare(&mut self, now: Now, request: &Request, journal: &Journal) -> bool {
         self.has_room()
             && (!self.uses_overlays(request, journal)
@@ -219,7 +225,9 @@ impl Executor {
         self.rescues.extend(keys);
     }
 
-    /// Reads the values of the keys that wait for a rescue, if the journal has space for them.
+    /// Reads the values of the keys that may expire at the home before their TTL extension arrives.
+    /// The home can restore a key from such a *rescue*. Skips a key if the journal has no space for
+    /// its value.
     pub(super) fn rescue(&mut self, now: Now, applied: LogIndex, journal: &Journal) {
         // Rescues may use only half of the transactions in flight. The other half is left for
         // clients.
@@ -250,7 +258,8 @@ impl Executor {
         }
     }
 
-    /// Handles the outcomes of the oldest transaction. Each of its requests goes to `executed`, with its answer and the id of its first write.
+    /// Handles the store's replies to the oldest transaction. Calls `executed` for each request in
+    /// it, with the request's answer and the id of its first write.
     pub(super) fn finish(
         &mut self,
         outcomes: &Outcomes,
@@ -276,7 +285,8 @@ impl Executor {
         }
     }
 
-    /// Logs a rejection only if its cause is new, because an overlay is rebuilt again and again.
+    /// Logs a command that the store has rejected, but only if the error is new. A key's pending
+    /// writes are replayed again and again, so the same error would fill the log.
     fn log_rejection(&mut self, outcomes: &[Outcome]) {
         for error in outcomes.iter().filter_map(Outcome::error) {
             let error = Gist::of_answer(error);
@@ -343,8 +353,8 @@ impl Executor {
         }
         let outcomes = match outcomes {
             Ok(outcomes) => outcomes,
-            // Later requests assume that this write has changed the overlays, so they must fail
-            // too.
+            // Fail the later requests in flight too, because they assume that this write has
+            // succeeded.
             Err(error) if request.operation().write => return self.failure.insert(error).clone(),
             Err(error) => return error,
         };
@@ -357,8 +367,9 @@ impl Executor {
                     }
                     let write = Arc::new(write);
                     journal.insert(&write, NodeId::NONE);
-                    // Rescue the key at once: by the next tick it may have expired, and its overlay
-                    // could not be rebuilt.
+                    // If the key's old expiry time is close, save its value for the home (rescue
+                    // it) at once. By the next tick the key may have expired, and its value could
+                    // not be rebuilt.
                     let soon = write.id.unix_millis() + RESCUE_MARGIN_MS / 4;
                     if write.is_extension()
                         && write.before.has_passed(soon)

@@ -1,5 +1,5 @@
-//! The journal on the volume: a sequence of files. A file is deleted when the journal has dropped
-//! all its writes.
+//! Saves the journal (the queue of local writes for the home) on the volume, as a sequence of
+//! files. A file is deleted when the journal has dropped all the writes in it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -34,9 +34,9 @@ pub(super) enum JournalJob {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum JournalEvent {
-    /// The serial of each file, and its content if it can be read.
+    /// For each journal file, its serial number, and its content if it can be read.
     Loaded(Vec<(u64, Option<JournalRecord>)>),
-    /// The writes from this journal offset on may not be on the volume.
+    /// An append has failed, so the writes from this journal offset on may not be on the volume.
     Failed(u64),
     Confirmed,
 }
@@ -88,7 +88,8 @@ impl JournalJob {
     }
 }
 
-/// All intact records of a file, including those after a corrupt record.
+/// Parses a journal file, and returns the writes of all its intact records. It skips over a corrupt
+/// record and continues.
 fn parse(mut content: Bytes, name: &str) -> JournalRecord {
     let (mut whole, mut damaged) = (JournalRecord::default(), 0_u64);
     while !content.is_empty() {
@@ -125,16 +126,17 @@ enum Stage {
 #[derive(Debug, Clone, Default)]
 pub(super) struct JournalFiles {
     stage: Stage,
-    /// The serial of each file, and the journal offset after its last write.
+    /// For each file, its serial number and the journal offset after its last write.
     ends: VecDeque<(u64, u64)>,
-    /// The serial of the file that is appended to. A file from before a restart may be torn, so
-    /// nothing is appended to it.
+    /// The serial number of the file that new writes are appended to. It is never a file from
+    /// before a restart, because such a file may end in a torn write.
     serial: u64,
     bytes: u64,
     saved: u64,
     saved_versions: VersionVector,
     unwritten_files: u32,
-    /// A file that could not be read. It is kept, so that the next start can try again.
+    /// The serial number of a file that could not be read. The file is kept, so that the next start
+    /// can try again.
     unreadable: Option<u64>,
 }
 
@@ -206,7 +208,8 @@ impl JournalFiles {
         };
     }
 
-    /// Brings the files up to date.
+    /// Appends the journal's new writes to the files, and deletes the files whose writes the
+    /// journal has dropped.
     pub(super) fn save(&mut self, journal: &Journal, out: &mut Outbox) {
         while matches!(self.stage, Stage::Open | Stage::Retrying)
             && !journal.is_empty()

@@ -1,5 +1,6 @@
-//! The *journal*: the datacenter's local writes that one replica has, in order of arrival. A write
-//! is *pending* until it has come back from the home into this replica's store.
+//! Keeps the *journal*: a replica's queue of the writes that its datacenter has acknowledged
+//! without the home, in order of arrival. A write is *pending* until it has come back through the
+//! home's log into this replica's store.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -18,35 +19,38 @@ use crate::limits::{LOG_BYTES, MESSAGE_BYTES, RESCUE_MARGIN_MS, UNSAVED_WINDOW_S
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct JournalRecord {
     pub writes: Vec<Arc<LocalWrite>>,
-    /// See [`Journal::remembered`]; empty if it has not changed.
+    /// The writes that the home is known to have executed ([`Journal::remembered`]). Empty if that
+    /// has not changed since the previous record.
     pub delivered: VersionVector,
 }
 
 #[derive(Debug, Clone)]
 struct Slot {
     write: Arc<LocalWrite>,
-    /// The incarnation of the peer that has sent the write, or 0.
+    /// The process id (incarnation) of the peer that has sent the write, or 0 if no peer has.
     from: NodeId,
 }
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Journal {
-    /// How many slots were dropped. A *place* is an offset into the journal, counted in slots since
-    /// the replica started.
+    /// The offset of the first slot, which is the number of slots dropped so far. Offsets, called
+    /// *places* in the code, count slots since the replica started.
     first: u64,
     slots: VecDeque<Slot>,
     ids: BTreeSet<WriteId>,
     newest: WriteId,
     bytes: u64,
-    /// The version vector at each of the last seconds in which the home was serving.
+    /// Snapshots of `versions`, one for each of the last seconds in which the home was serving.
+    /// They show for how long the home has had a write.
     delivered: VecDeque<VersionVector>,
-    /// The writes that this replica's store has, and all writes that any store is known to have
-    /// had.
+    /// The local writes that have come back from the home into this replica's store, and those that
+    /// any store is known to have had.
     versions: VersionVector,
     remembered: VersionVector,
     pending: BTreeMap<Author, BTreeMap<u64, Arc<LocalWrite>>>,
     pending_bytes: u64,
-    /// The space that is reserved for rescues, so that clients get an error before a key is lost.
+    /// The bytes reserved for *rescues*: copies of keys that may expire at the home before their
+    /// TTL extension arrives. So in a full journal, clients get an error before a key is lost.
     reserved: u64,
     /// The last configured size limit. After local writes are switched off, it still applies to
     /// requests in flight.
@@ -71,8 +75,8 @@ impl Journal {
     }
 
     pub(super) fn next_id(&self, author: Author, unix_millis: u64) -> WriteId {
-        // If the clock has gone back, a new write must still get an id above those that count as
-        // delivered.
+        // Start above this replica's last write that the home has executed. If the clock has gone
+        // back, a new write would otherwise count as already executed.
         let delivered = WriteId {
             timestamp: self.remembered.last_of(author),
             author,
@@ -80,7 +84,8 @@ impl Journal {
         WriteId::after(self.newest.max(delivered), author, unix_millis)
     }
 
-    /// Returns whether the write is new and pending.
+    /// Adds a write to the journal. Returns whether the write is new and has not yet come back from
+    /// the home.
     pub(super) fn insert(&mut self, write: &Arc<LocalWrite>, from: NodeId) -> bool {
         if !self.ids.insert(write.id) {
             return false;
@@ -148,8 +153,8 @@ impl Journal {
             .filter(|it| it.kind == WriteKind::Rescue)
     }
 
-    /// One message's worth of writes from the offset `place` on, and the offset after them. Skips
-    /// the writes that came from `peer`.
+    /// Returns as many writes from the offset `place` on as fit into one message, and the offset
+    /// after them. Skips the writes that came from `peer`.
     pub(super) fn piece(&self, place: u64, peer: Option<NodeId>) -> (JournalRecord, u64) {
         let mut record = JournalRecord::default();
         let (mut bytes, mut end) = (0, place.clamp(self.first, self.end()));
@@ -178,8 +183,8 @@ impl Journal {
         self.remembered.merge(versions);
     }
 
-    /// The pending writes that a version vector covers. They are sorted oldest first, because
-    /// removing a chain's first write is cheapest.
+    /// Returns the pending writes that the version vector `versions` covers. They are sorted oldest
+    /// first, because a key's oldest write is the cheapest to remove.
     fn pending_in(&self, versions: &VersionVector) -> Vec<Arc<LocalWrite>> {
         let found = self
             .pending
@@ -199,8 +204,8 @@ impl Journal {
         }
     }
 
-    /// Like `settle`, but after a copy or a restart, when no delivery record says which expiry
-    /// times the writes have left at the home.
+    /// Like `settle`, but for use after a full copy or a restart. The replica has then not seen the
+    /// log entries that say which expiry times the writes have left at the home.
     pub(super) fn settle_without_receipts(&mut self, versions: &VersionVector) {
         for write in self.pending_in(versions) {
             if write.after != write.before
@@ -212,8 +217,8 @@ impl Journal {
         self.settle(versions);
     }
 
-    /// Starts again from the store's version vector after its data was replaced. Delivered writes
-    /// may become pending again.
+    /// Resets the journal to the store's version vector, after the store's data was replaced.
+    /// Writes that the new data is missing become pending again.
     pub(super) fn start_from(&mut self, versions: &VersionVector) {
         let former = std::mem::replace(&mut self.versions, versions.clone());
         let delivered = self.slots.iter().filter(|it| former.has(it.write.id));
@@ -260,8 +265,9 @@ impl Journal {
         self.limit = desired.or(self.limit);
     }
 
-    /// Drops delivered writes early when the journal is full. If this replica's store lags far
-    /// behind, a peer's report of their delivery is enough.
+    /// When the journal is full, drops the writes that the home has executed without the usual
+    /// delay. If this replica's store lags far behind, a peer's report that the home has a write is
+    /// enough.
     pub(super) fn make_room(&mut self) {
         let limit = self.limit();
         self.forget_while(|it, id| {
@@ -300,8 +306,8 @@ impl Journal {
         self.pending_bytes + self.reserved
     }
 
-    /// The space that a rescue of `key` may use. A key without a reservation must not use the space
-    /// reserved for other keys.
+    /// Returns the bytes available for a rescue of `key`, which is a copy of its value for the
+    /// home. A key without a reservation must not use the space reserved for other keys.
     pub(super) fn room_for_rescue(&self, key: &[u8]) -> u64 {
         let has_reservation = self.chain(key).is_some_and(|it| it.reservation() > 0);
         let taken = if has_reservation {
@@ -320,7 +326,8 @@ impl Journal {
             .min()
     }
 
-    /// The last pending write of each author.
+    /// Returns the last pending write of each author (the replica process that has acknowledged the
+    /// write).
     pub(super) fn last_pending(&self) -> impl Iterator<Item = WriteId> {
         self.pending
             .values()
@@ -328,12 +335,14 @@ impl Journal {
             .map(|it| it.id)
     }
 
-    /// All writes that the overlays include: the delivered writes and the pending writes.
+    /// Returns a version vector of all local writes that this replica knows: those that have come
+    /// back from the home, and those still pending.
     pub(super) fn known(&self) -> VersionVector {
         self.versions.ids().chain(self.last_pending()).collect()
     }
 
-    /// The oldest pending writes that were not `sent`.
+    /// Returns up to `most` of the oldest pending writes that the version vector `sent` does not
+    /// cover.
     pub(super) fn next_pending(&self, sent: &VersionVector, most: usize) -> Vec<&Arc<LocalWrite>> {
         let unsent = self.pending.iter().flat_map(|(author, it)| {
             it.range(sent.last_of(*author).saturating_add(1)..)
@@ -357,7 +366,8 @@ impl Journal {
         self.chains.get_mut(key).map(Chain::concurrent_mut)
     }
 
-    /// Keeps a concurrent write from this log entry for the pending rescues of its key.
+    /// Keeps another datacenter's write from this log entry, if a saved copy of the key (a rescue)
+    /// is on its way to the home. The write must be replayed on top of that copy.
     pub(super) fn keep_change(&mut self, entry: LogIndex, write: &KeyWrite) {
         let room = with_reserve(self.limit()).saturating_sub(self.pending_bytes());
         if let Some(command) = write.change()
@@ -367,8 +377,8 @@ impl Journal {
         }
     }
 
-    /// Drops the key's kept changes after this entry. Returns whether they must be read from the
-    /// log again.
+    /// Drops the changes to `key` that `keep_change` has kept from later entries than `entry`.
+    /// Returns whether the caller must read those changes from the log again.
     pub(super) fn rewind_changes(&mut self, key: &[u8], entry: LogIndex) -> bool {
         let freed = self
             .chains
@@ -384,9 +394,12 @@ impl Journal {
         }
     }
 
-    /// The keys that need a rescue now. The author of a TTL extension rescues the key first, and
-    /// the other replicas do so later if needed. While the home is unreachable, recently delivered
-    /// extensions count too, because the home may have lost them in a power cut.
+    /// Returns the keys whose values must be saved for the home (*rescued*) now, because they may
+    /// expire there before their TTL extension arrives.
+    ///
+    /// The replica that has acknowledged the extension rescues the key first, and the other
+    /// replicas do so later if needed. While the home is unreachable, extensions that it has
+    /// recently executed count too, because it may have lost them in a power cut.
     pub(super) fn take_due_rescues(
         &mut self,
         own: Author,
@@ -413,8 +426,8 @@ impl Journal {
     }
 }
 
-/// The size limit with 25% extra, because rescues and the writes of peers may exceed the limit for
-/// clients.
+/// Returns the size limit plus 25%. The limit applies to clients' writes, but saved key values
+/// (rescues) and the writes from peers may exceed it.
 fn with_reserve(limit: u64) -> u64 {
     limit.saturating_add(limit / 4)
 }
@@ -447,7 +460,8 @@ mod tests {
         }
     }
 
-    /// Otherwise the home would treat the expired key as emptied, and ignore its rescue.
+    /// Tests that a shortened TTL counts as the home's expiry time when it arrives in a full copy.
+    /// Otherwise the home would treat the expired key as emptied, and would not restore it.
     #[test]
     fn a_shortening_that_comes_back_in_a_copy_is_the_expiry_time_at_the_home() {
         let mut journal = Journal::default();

@@ -1,5 +1,5 @@
-//! The messages for local writes, and the layout of their saved records. Both must stay compatible
-//! across releases.
+//! Defines the messages for local writes, and the encoding of the records that are saved on disk or
+//! in the log. Both must stay compatible across releases.
 
 use std::sync::Arc;
 
@@ -18,9 +18,9 @@ use crate::wire::{Field, Sink, Truncated, fields};
 
 #[derive(Debug, Clone)]
 pub(super) enum LocalMessage {
-    /// Between the replicas of a following datacenter.
+    /// Replicates local writes between the replicas of a datacenter that follows the home.
     Share(Share),
-    /// To the home's leader, from any datacenter.
+    /// Carries a batch of local writes (a *delivery*) from any datacenter to the home's leader.
     Deliver(Delivery),
     /// The error with which the leader's store has refused a delivery.
     Undelivered(Bytes),

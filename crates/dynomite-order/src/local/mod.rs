@@ -1,7 +1,7 @@
-//! Optimistic replication: a following datacenter answers plain writes itself, and delivers them to
-//! the home afterwards. These *local writes* change only *overlays*, which are temporary copies of
-//! their keys. So the replicated data still changes only through the home's log. The consensus
-//! knows this layer only as its [`Extension`].
+//! Lets a datacenter that follows the home answer simple writes itself, and deliver them to the
+//! home afterwards (optimistic replication). These *local writes* change only *overlays*, which are
+//! temporary copies of their keys. So the replicated data still changes only through the home's
+//! log. The consensus knows this layer only as its [`Extension`].
 //!
 //! ```text
 //!   queues ─▶ executor ─▶ journal ─▶ dispatcher ─ Delivery ─▶ reception, at the home's leader
@@ -66,31 +66,36 @@ use crate::request::Submission;
 use crate::store::{StorePhase, Ticket};
 use crate::view::View;
 
-/// The [owners](Ticket::owner) of transactions.
+/// Identify the part of this layer that has sent a store transaction, and so gets its replies. See
+/// [`Ticket::owner`].
 const OBSERVER: u8 = 0;
 const EXECUTOR: u8 = 1;
 const RECEPTION: u8 = 2;
 
-/// The extension of a [`Replica`] for local writes.
+/// The layer on top of a [`Replica`] that handles local writes: writes that a datacenter
+/// acknowledges before the home has them.
 #[derive(Debug, Clone, Default)]
 pub struct LocalWrites {
-    /// `None` until a home datacenter is configured.
+    /// The side that answers local writes and sends them to the home. `None` until a home
+    /// datacenter is configured.
     outbound: Option<Outbound>,
     reception: Reception,
-    /// Grows when the store's data is replaced, so that the outcomes of earlier transactions are dropped.
+    /// Increases each time the store's data is replaced. Replies to transactions of an earlier
+    /// generation are dropped.
     generation: u64,
 }
 
 impl<S: LocalStore> Replica<S, LocalWrites> {
-    /// Whether coordinators should mark their plain writes as [local](crate::Operation::local).
+    /// Whether engines should mark their clients' simple writes as
+    /// [local](crate::Operation::local), so that this datacenter answers them without the home.
     pub fn writes_locally(&self) -> bool {
         self.extension().is_some()
             && self.store().local_format().is_some()
             && outbound::is_on(&self.view())
     }
 
-    /// Whether coordinators should mark their reads of keys as local. Without that mark, a read may
-    /// miss pending writes.
+    /// Whether engines should mark their clients' reads of keys as local. Without that mark, a read
+    /// may miss local writes that the home does not have yet.
     pub fn reads_locally(&self) -> bool {
         let outbound = self.extension().and_then(|it| it.outbound.as_ref());
         self.writes_locally() || outbound.is_some_and(Outbound::has_pending)
@@ -126,7 +131,8 @@ impl<S: LocalStore> Extension<S> for LocalWrites {
                     outbound.forget_store();
                 }
             }
-            // No home is configured, or the store does not support local writes.
+            // Ignore the event, because no home is configured or the store does not support local
+            // writes.
             _ => {}
         }
     }
@@ -195,8 +201,8 @@ impl LocalWrites {
         }
     }
 
-    /// Sends a message, possibly to this replica: after a switchover, the home's leader may have
-    /// pending writes of its own.
+    /// Sends a message, possibly to this replica itself. After its datacenter has become the home,
+    /// a leader may still have local writes that it must deliver to itself.
     fn send<S>(&mut self, cx: &mut Context<S>, to: Recipient, message: LocalMessage) {
         match to {
             Recipient::Own => self.receive(&cx.view, to, 0, message),
@@ -223,7 +229,8 @@ fn open<T: Any + Clone + Send + Sync>(value: Arc<AnyValue>) -> T {
     Arc::unwrap_or_clone(value.downcast().expect("only this layer makes such values"))
 }
 
-/// The journal's size limit; `None` if local writes are switched off.
+/// Returns the size limit of the journal, which queues local writes for the home. `None` if local
+/// writes are switched off.
 fn journal_limit(view: &View) -> Option<u64> {
     view.config.desired?.local_writes
 }
@@ -232,7 +239,8 @@ fn author(view: &View) -> Author {
     Author::new(view.remotes.own(), view.id)
 }
 
-/// The step that adds a write to an overlay; `None` if the overlay must be rebuilt.
+/// Returns the command that applies a write to the key's overlay (its temporary local copy). `None`
+/// if the overlay must be rebuilt instead.
 fn step_for(key: &Bytes, kind: WriteKind, command: &Bytes, expiry: Option<Expiry>) -> Option<Step> {
     match kind {
         WriteKind::Change if !command.is_empty() => Some(Step::Run(command.clone())),

@@ -1,5 +1,5 @@
-//! Reads the entries that this replica's store has executed, and updates the pending writes and the
-//! overlays from them.
+//! Reads the log entries that this replica's store has executed. From them it learns which local
+//! writes the home has confirmed, and which overlays (temporary key copies) are out of date.
 
 use std::collections::BTreeMap;
 
@@ -16,8 +16,9 @@ use crate::log::Log;
 use crate::store::Outcomes;
 use crate::view::View;
 
-/// The most entries that are read again for a rescue. A rescue is only one store request and one
-/// message old when it arrives.
+/// The most log entries that are read again to find the changes that a *rescue* (a saved copy of a
+/// key's value) has missed. Few are needed, because a rescue arrives after just one store request
+/// and one message.
 const MOST_READ_AGAIN: u64 = 4096;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -33,15 +34,14 @@ enum Stage {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Observer {
     stage: Stage,
-    /// The rescues before this journal offset have been given the concurrent changes that they
-    /// missed.
+    /// The journal offset up to which `complete_rescues` has handled the rescues.
     place: u64,
     lacks_versions: bool,
     overwritten: u64,
 }
 
 impl Observer {
-    /// The last log entry that was applied to the journal.
+    /// The last log entry that the observer has read.
     pub(super) fn position(&self) -> Option<LogIndex> {
         match self.stage {
             Stage::At(number) => Some(number),
@@ -69,7 +69,8 @@ impl Observer {
         self.stage = Stage::Unknown;
     }
 
-    /// Returns whether the store must be asked for its version vector now.
+    /// Starts to observe at the entry `applied`, unless already started. Returns whether the caller
+    /// must now read the store's version vector, which says which local writes the store has.
     pub(super) fn start(&mut self, applied: LogIndex) -> bool {
         let starts = self.stage == Stage::Unknown;
         if starts {
@@ -115,8 +116,9 @@ impl Observer {
         self.stage = Stage::At(view.applied);
     }
 
-    /// Gives new rescues the changes that they have missed: those in the log between the read of
-    /// the value and the rescue's arrival in this journal.
+    /// Finds the changes that each new *rescue* has missed, and keeps them for replay. A rescue is
+    /// a saved copy of a key's value. It has missed the log entries between the read of that value
+    /// and its arrival in this journal.
     fn complete_rescues(
         &mut self,
         (log, position): (&Log, LogIndex),
@@ -145,8 +147,9 @@ impl Observer {
         }
     }
 
-    /// Handles the effects of an entry. A delivery's conflicts are taken from its record instead,
-    /// because only the record has the times of the original writes.
+    /// Updates the conflicts and the overlays (temporary key copies) from the commands of an entry.
+    /// If the entry holds delivered local writes, `read_record` finds the conflicts instead,
+    /// because only the `DeliveryRecord` has the times of the original writes.
     fn read_effects(
         &mut self,
         now: Now,
@@ -161,8 +164,9 @@ impl Observer {
                     let concurrent = journal
                         .concurrent_mut(&write.key)
                         .filter(|_| entry.record.is_none());
-                    // Ignore an expiry or eviction at the home: an overlay with pending writes has
-                    // its own expiry time, and may hold the only value for a rescue.
+                    // Do not apply an expiry or eviction at the home to the overlay. An overlay
+                    // with pending writes has its own expiry time, and may hold the only value from
+                    // which the home can restore the key.
                     if concurrent.is_none_or(|it| it.note_effect(write.kind, expiry, time)) {
                         let step = super::step_for(&write.key, write.kind, &write.command, expiry);
                         overlays.note_missing(now, &write.key, journal.chain(&write.key), step);
@@ -189,8 +193,9 @@ impl Observer {
         for row in &record.rows {
             let mut is_recreated = false;
             if let Some(concurrent) = journal.concurrent_mut(&row.key) {
-                // The overlay may have inherited the expiry time of a key that the home had
-                // emptied, and that this change has recreated.
+                // Detect that the key was emptied at the home, and that this change has recreated
+                // it. The key's overlay (local copy) must then be rebuilt, because it may still
+                // have the old expiry time.
                 is_recreated = row.kind == WriteKind::Change
                     && concurrent.touched_at > 0
                     && concurrent.expiry != row.expiry;

@@ -1,5 +1,5 @@
-//! The sending side of local writes: a replica answers them, keeps them, and delivers them to the
-//! home.
+//! Implements the sending side of local writes: a replica answers the writes, keeps them, and
+//! delivers them to the home.
 
 use bytes::Bytes;
 use dynomite_protocol::hidden::Gist;
@@ -29,7 +29,8 @@ use crate::rules::epoch;
 use crate::store::{Dialect, Outcomes, StorePhase, Ticket};
 use crate::view::View;
 
-/// The local writes of one replica. They survive a change of its log or its role.
+/// Holds the local writes of one replica, and the parts that process them. The writes survive when
+/// the replica replaces its log or changes its role.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Outbound {
     journal: Journal,
@@ -41,10 +42,11 @@ pub(super) struct Outbound {
     dispatcher: Dispatcher,
     ticks: u32,
     has_ticked: bool,
-    /// The journal has new writes of this replica that were not yet saved or sent to the peers.
+    /// Whether this replica has added writes to the journal that were not yet saved or sent to the
+    /// peers.
     has_written: bool,
-    /// No delivery is sent before this tick. A journal that was loaded from files may have gaps,
-    /// and peers need time to fill them.
+    /// The first tick at which writes may be sent to the home. A journal that was loaded from files
+    /// may have gaps, and peers need time to fill them.
     first_delivery: u32,
 }
 
@@ -52,8 +54,8 @@ fn follows(view: &View) -> bool {
     epoch::mandate(view).is_none()
 }
 
-/// Whether this datacenter has become the home, and only the other racks know it. They then write
-/// through the log, not through a journal.
+/// Whether this datacenter has become the home, and only the other racks know it. Those racks then
+/// write through the leader's log, and no longer make local writes.
 fn has_missed_promotion(view: &View) -> bool {
     let mut terms = view
         .group
@@ -63,7 +65,7 @@ fn has_missed_promotion(view: &View) -> bool {
         && follows(view)
 }
 
-/// Whether plain writes are to be answered locally.
+/// Whether this replica should answer simple writes itself, without waiting for the home.
 pub(super) fn is_on(view: &View) -> bool {
     journal_limit(view).is_some() && follows(view)
 }
@@ -86,7 +88,8 @@ impl Outbound {
         is_on(view) || !self.journal.is_empty() || self.queues.has_requests()
     }
 
-    /// Whether a follower's store must neither get entries nor change its role now.
+    /// Whether local writes are using this follower's store, or have yet to read its state.
+    /// Meanwhile the store must neither get log entries nor change its role.
     pub(super) fn holds_store(&self, view: &View) -> bool {
         let is_blind = !self.is_loaded(view) && follows(view)
             || self.is_in_use(view) && self.observer.position().is_none();
@@ -121,8 +124,8 @@ impl Outbound {
         None
     }
 
-    /// Resets all that depends on the store, because its data is unknown or was rolled back. Its
-    /// transactions in flight are void.
+    /// Resets all state that depends on the store, because the store's data is unknown or was
+    /// rolled back. The store's transactions in flight no longer count.
     pub(super) fn forget_store(&mut self) {
         self.queues.reclaim(&mut self.executor);
         self.observer.stop();
@@ -133,8 +136,8 @@ impl Outbound {
         if owner == OBSERVER {
             return self.observer.handle_versions(outcomes, &mut self.journal);
         }
-        // A write's timestamp must be later than all writes that it has seen, even if the clocks
-        // disagree.
+        // Use at least the time of the last applied write. A new write's timestamp must be later
+        // than all writes that it has seen, even if the clocks disagree.
         let seen = view
             .life
             .log()
@@ -168,8 +171,9 @@ impl Outbound {
                 && write.kind != WriteKind::Rescue
                 && view.protections.has(Protection::Overlays)
             {
-                // Near the key's expiry time, only a rebuild of the overlay decides correctly
-                // whether the write came before or after the expiry.
+                // Near the key's expiry time, rebuild the key's overlay (local copy) instead of
+                // patching it. Only a rebuild decides correctly whether the write came before or
+                // after the expiry.
                 let is_settled = !write
                     .before
                     .has_passed(view.now.unix_millis + RESCUE_MARGIN_MS / 10);
@@ -226,7 +230,8 @@ impl Outbound {
         }
     }
 
-    /// Does all work that the last inputs have made possible, and returns the deliveries to send.
+    /// Does all work that the last inputs have made possible. Returns the batches of local writes
+    /// to send to the home.
     pub(super) fn advance<S: LocalStore>(
         &mut self,
         cx: &mut Context<S>,
@@ -259,8 +264,9 @@ impl Outbound {
             &mut self.journal,
             self.executor.overlays_mut(),
         );
-        // A write from a peer is not worth a request to the store. It is sent with the next entries
-        // or tick, or when an overlay is used.
+        // Update the overlays (temporary key copies) only after new entries or a tick, because a
+        // peer's write alone is not worth a request to the store. An overlay is also updated before
+        // it is used.
         if has_entries || self.has_ticked {
             self.executor.send_upkeep();
         }
@@ -294,7 +300,8 @@ impl Outbound {
         let is_ready = view.phase == StorePhase::Following && self.observer.position().is_some();
         let needs_overlays =
             follows(view) && (is_on(view) || self.has_pending() || self.queues.has_requests());
-        // If the store refuses overlays, try again at each tick and for each request.
+        // If the store has refused to enable overlays (temporary key copies), try again only at
+        // each tick and for each request.
         if is_ready
             && (self.executor.obstacle().is_none() || self.has_ticked || self.queues.has_requests())
         {
@@ -335,8 +342,9 @@ impl Outbound {
                 .next(&self.journal, end, view.now.unix_millis)
         };
         let mut contents: Vec<_> = std::iter::from_fn(next).collect();
-        // An empty delivery makes the home store a version vector. After a power cut, the vector in
-        // its files shows which writes it has lost.
+        // If the store has no version vector of the local writes, send an empty batch, which makes
+        // the home write that vector. After a power cut, the vector in the home's files shows which
+        // writes it has lost.
         if contents.is_empty()
             && self.observer.lacks_versions()
             && self.ticks.is_multiple_of(SECOND / 4)

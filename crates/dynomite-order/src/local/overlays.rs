@@ -1,5 +1,5 @@
-//! Copy-on-write overlays. An *overlay* is a copy of a key with the home's value and the pending
-//! writes on top. This module tracks which keys have an overlay, and whether it is up to date. The
+//! Tracks which keys have an *overlay*, and whether it is up to date. An overlay is a temporary
+//! copy of a key: the home's value, plus the local writes that the home has not confirmed yet. The
 //! store keeps overlays in `StoreDatabase::OVERLAYS`.
 
 use std::collections::HashMap;
@@ -27,15 +27,15 @@ const OVERLAY_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 struct Overlay {
     /// The overlay's size, which is unknown until the store has built it.
     bytes: Option<u64>,
-    /// The writes since the key's last complete value, and how many of them are not yet in the
-    /// journal.
+    /// The number of writes since the key's last complete value. `open` counts those that are still
+    /// in flight to the store.
     writes: usize,
     open: usize,
     is_stale: bool,
     /// Whether the store may have a value for this overlay.
     is_stored: bool,
-    /// A blind write, such as a plain `SET`, with its expiry time. It is sent to the store only if
-    /// the overlay is used.
+    /// A write that does not depend on the old value, such as a plain `SET`, with its expiry time.
+    /// It is sent to the store only when a request uses the overlay.
     unsent: Option<(Bytes, Expiry)>,
     /// Since when the overlay may have had its writes applied in the wrong order.
     mixed_at: Option<Duration>,
@@ -65,7 +65,8 @@ fn absorb(earlier: &mut Step, next: &Step) -> bool {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Overlays {
     by_key: HashMap<Bytes, Overlay>,
-    /// The steps that the store must execute before it uses an overlay again.
+    /// The commands that bring the overlays (temporary key copies) up to date. The store must
+    /// execute them before it uses an overlay again.
     upkeep: Vec<Step>,
 }
 
@@ -82,8 +83,8 @@ impl Overlays {
         self.by_key.get(key)?.bytes
     }
 
-    /// Returns false if the overlay must be built first. Otherwise it is up to date once the store
-    /// has executed `upkeep`.
+    /// Prepares the key's overlay for a request. Returns false if the overlay must be built first.
+    /// Otherwise the overlay is up to date once the store has executed `upkeep`.
     pub(super) fn try_use(&mut self, now: Now, key: &Bytes, chain: Option<&Chain>) -> bool {
         let Some(it) = self.by_key.get_mut(key).filter(|it| !it.is_stale) else {
             return false;
@@ -109,7 +110,8 @@ impl Overlays {
         overlay
     }
 
-    /// The steps that build an overlay. The last one reads its size.
+    /// Returns the commands that build the key's overlay, which is the home's value with the
+    /// pending local writes applied. The last command reads the overlay's size.
     pub(super) fn build(&mut self, now: Now, key: &Bytes, chain: Option<&Chain>) -> Vec<Step> {
         let overlay = self.renew(now, Bytes::copy_from_slice(key));
         let mut steps = chain.map_or_else(
@@ -150,8 +152,9 @@ impl Overlays {
         }
     }
 
-    /// Records a write to the key that its overlay has missed. `step` applies that write, if a
-    /// single step can.
+    /// Records a write that is missing from the key's overlay (its temporary local copy). `step` is
+    /// the command that applies the write, if a single command can. The overlay is either patched
+    /// with `step`, or marked as stale.
     pub(super) fn note_missing(
         &mut self,
         now: Now,
@@ -162,7 +165,8 @@ impl Overlays {
         let Some(overlay) = self.by_key.get_mut(key).filter(|it| !it.is_stale) else {
             return;
         };
-        // An overlay of unknown size may be large, so it must not be rebuilt for each write.
+        // Treat an overlay of unknown size as costly, because it may be too large to rebuild for
+        // each write.
         let is_costly = overlay.bytes.is_none() || overlay.cost(chain) > CHEAP_BUILD_THRESHOLD;
         let Some(step) = step.filter(|_| is_costly && overlay.unsent.is_none()) else {
             overlay.is_stale = true;
@@ -179,7 +183,8 @@ impl Overlays {
         self.by_key.values_mut().for_each(|it| it.is_stale = true);
     }
 
-    /// Deletes idle overlays, to free memory in the store.
+    /// Deletes the overlays (temporary key copies) that were not used recently, to free memory in
+    /// the store.
     pub(super) fn drop_unused(&mut self, now: Now, journal: &Journal) {
         let mut stored = Vec::new();
         self.by_key.retain(|key, it| {

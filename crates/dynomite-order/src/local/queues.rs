@@ -1,4 +1,5 @@
-//! The operations that wait at a replica with local writes: for the store, for a majority, or for a delivery.
+//! Queues the operations of a replica that uses local writes. An operation waits for the store, for
+//! a majority of the datacenter, or until earlier local writes have reached the home.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -19,12 +20,13 @@ use crate::request::Submission;
 use crate::store::{Dialect, Failure};
 use crate::view::View;
 
-/// An operation that the home must execute, and that waits for pending writes to be delivered
-/// first.
+/// An operation that the home must execute. It is held back until the earlier local writes have
+/// reached the home.
 #[derive(Debug, Clone)]
 struct Held {
     submission: Submission,
-    /// The round of sharing with the peers after which the journal has all acknowledged writes.
+    /// The round of the write exchange with the peers that a majority must confirm first. After
+    /// that round, this replica has all acknowledged local writes.
     round: Option<u64>,
     /// The writes that must get to the home first.
     awaited: Option<Vec<WriteId>>,
@@ -55,16 +57,17 @@ impl Queues {
         self.refused
     }
 
-    /// The oldest write that no majority has confirmed. Until one has, the journal may be missing
-    /// acknowledged writes that precede this write.
+    /// Returns the oldest write that a majority has not confirmed yet. Until a majority does, this
+    /// replica may be missing acknowledged writes that precede that write.
     pub(super) fn first_unconfirmed(&self) -> Option<WriteId> {
         self.unconfirmed.front().map(|(.., id)| *id)
     }
 
     pub(super) fn push(&mut self, mut request: Request, sharing: &mut Sharing) {
         let operation = request.operation();
-        // A change of TTL writes nothing if the key is missing, so it must first see all writes
-        // that a quorum read would see.
+        // Treat a change of TTL like a read, which first fetches the peers' writes at a quorum
+        // level. It writes nothing if the key is missing, so it must see all writes that a quorum
+        // read would see.
         let reads = request
             .plain
             .writes
@@ -96,15 +99,16 @@ impl Queues {
         }
     }
 
-    /// Answers all unexecuted requests with `NOT_EXECUTED`, so that their coordinators try another
-    /// replica.
+    /// Answers all unexecuted requests with `NOT_EXECUTED`, so that the engines that sent them try
+    /// another replica.
     pub(super) fn return_all(&mut self) {
         while let Some(request) = self.unexecuted.pop_front() {
             self.answer(&request, Reply::NOT_EXECUTED);
         }
     }
 
-    /// Takes the waiting operations that may go to the home now, or that are about to be refused.
+    /// Removes and returns the operations that no longer wait for local writes to reach the home.
+    /// Also returns the operations that the consensus is about to refuse.
     pub(super) fn release(
         &mut self,
         view: &View,
@@ -131,8 +135,8 @@ impl Queues {
             });
         }
         let goes_anyway = !view.is_available() || !view.protections.has(Protection::Precedence);
-        // Release only operations that will be refused. The home would execute an operation at
-        // `DC_ONE` even without a majority.
+        // Release an operation early only if it is sure to be refused. The home would execute an
+        // operation at `DC_ONE` even without a majority, ahead of the earlier local writes.
         let fails = |it: &Held| {
             view.refuses_quorum()
                 && (it.submission.operation.quorum || view.role.reader().is_some())
@@ -228,8 +232,8 @@ impl Queues {
         }
     }
 
-    /// Drops the operations that were submitted before `timed_out`. Their coordinators no longer
-    /// wait for them.
+    /// Drops the operations that were submitted before `timed_out`, because the engines that sent
+    /// them no longer wait for an answer.
     pub(super) fn tick(&mut self, group: &Group, timed_out: Duration) {
         self.ticks_without_majority = streak(self.ticks_without_majority, !hears_majority(group));
         let is_awaited = |it: &Submission| it.at.since_start >= timed_out;

@@ -1,11 +1,12 @@
-//! An idempotent receiver: the home's leader executes deliveries one at a time, and skips the
-//! writes that it has already executed.
+//! Receives *deliveries*, which are batches of local writes from other datacenters. The home's
+//! leader executes them one at a time. It skips the writes that it has already executed, so a
+//! repeated delivery is harmless.
 //!
 //! ```text
 //!   Idle ─ the store is idle ─▶ Asking ─ the version vector and the keys' expiry times ─▶ Ready ─▶ Writing ─ its entry ─▶ Idle
 //! ```
 //!
-//! The store gets no other write between that read and the transaction.
+//! The store gets no other write between the read in `Asking` and the transaction in `Writing`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -35,10 +36,11 @@ enum Stage {
     Idle,
     Asking(Recipient, Delivery),
     Ready(Recipient, Delivery, Vec<Outcome>),
-    /// The store executes the delivery. Each range has the steps that belong to one row of the
-    /// record.
+    /// The store is executing the delivery. The record has one row for each write, and each range
+    /// says which commands belong to that write.
     Writing(Recipient, DeliveryRecord, Vec<Range<usize>>),
-    /// The next log entry gets this delivery record.
+    /// The store has executed the delivery. This record of the results will be attached to the next
+    /// log entry.
     Written(DeliveryRecord),
 }
 
@@ -62,8 +64,8 @@ impl Reception {
         }
     }
 
-    /// Updates the tombstones from the log. Every replica does this, because it may become the next
-    /// leader.
+    /// Updates the tombstones (when each key was last replaced or deleted) from the log. Every
+    /// replica does this, because it may become the next leader.
     pub(super) fn read_log(&mut self, log: &Log, format: &dyn LocalFormat, is_desired: bool) {
         self.replacements.read(log, format, is_desired);
     }
@@ -72,14 +74,14 @@ impl Reception {
         self.waiting.is_empty() && matches!(self.stage, Stage::Idle)
     }
 
-    /// Whether the leader must send its store no other request now. Other requests continue once
-    /// the delivery's transaction is sent.
+    /// Whether a batch of local writes needs the store for itself, so that the leader must send the
+    /// store no other request. Other requests continue once the batch's transaction is sent.
     pub(super) fn needs_store(&self) -> bool {
         !self.is_idle() && !matches!(self.stage, Stage::Writing(..) | Stage::Written(_))
     }
 
-    /// Drops the waiting deliveries, because this replica is not the leader. A transaction that the
-    /// store already has still becomes an entry.
+    /// Drops the waiting batches of local writes, because this replica is not the leader. A
+    /// transaction that the store already has still becomes a log entry.
     pub(super) fn close(&mut self) {
         (self.waiting, self.rescued) = Default::default();
         if matches!(self.stage, Stage::Ready(..)) {
@@ -87,14 +89,16 @@ impl Reception {
         }
     }
 
-    /// Drops the store's transactions in flight, which are void. The tombstones from the log stay
+    /// Forgets the waiting batches and the transaction in flight, because the store's data was
+    /// replaced or rolled back. The times at which keys were replaced or deleted (tombstones) stay
     /// valid.
     pub(super) fn forget_store(&mut self) {
         (self.waiting, self.stage, self.rescued) = Default::default();
         self.replacements.rewind();
     }
 
-    /// The next transaction for an idle store whose effects are all in the log.
+    /// Returns the next transaction for the store, if any. The store must be idle, and all its
+    /// changes must be in the log.
     pub(super) fn next(
         &mut self,
         view: &View,
@@ -141,7 +145,9 @@ impl Reception {
         let (now, has) = (view.now.unix_millis, |rule| view.protections.has(rule));
         let stored = VersionVector::parse(&outcomes.last()?.bytes());
         let (mut versions, concurrent) = catch_up(delivery, log, format)?;
-        // After a salvage, the store has delivered writes for which the log has no delivery record.
+        // Log a `DeliveryRecord` even without new writes if the store has delivered writes that the
+        // log does not report. That happens after a repair that has kept a store's own values (a
+        // salvage).
         let lacks_record = |it: &Item| {
             !versions.has(it.write.id) && stored.as_ref().is_some_and(|all| all.has(it.write.id))
         };
@@ -185,7 +191,8 @@ impl Reception {
             if write.kind == WriteKind::Change && write.after == Expiry::ABSENT {
                 emptied.insert(&write.key);
             }
-            // Only the store knows whether a change has emptied its key here too.
+            // If a change has emptied the key at the sender, read the key's expiry time afterwards.
+            // Only the store knows whether the key is empty here too.
             if *expiry == Expiry::NEVER && emptied.contains(&write.key) {
                 steps.push(Step::ReadExpiry(write.key.clone()));
             }
@@ -211,8 +218,8 @@ impl Reception {
         Some(Transaction::Batch(steps))
     }
 
-    /// Handles the outcomes of a transaction. If the store has refused the delivery, returns its
-    /// sender and the error.
+    /// Handles the store's replies to a transaction. If the store has refused the batch of local
+    /// writes, returns the batch's sender and the error.
     pub(super) fn finish(&mut self, outcomes: Outcomes) -> Option<(Recipient, Bytes)> {
         self.stage = match (std::mem::take(&mut self.stage), outcomes) {
             (Stage::Asking(from, _) | Stage::Writing(from, ..), Err(error)) => {
@@ -241,7 +248,8 @@ impl Reception {
     }
 }
 
-/// Logs one line for each cause, because a delivery may have thousands of writes.
+/// Logs the writes that the store has rejected. It logs one line for each distinct error, because a
+/// batch may have thousands of writes.
 fn log_rejections(outcomes: &[Outcome]) {
     let mut counts = BTreeMap::<_, u64>::new();
     for error in outcomes.iter().filter_map(Outcome::error) {
@@ -258,9 +266,10 @@ fn log_rejections(outcomes: &[Outcome]) {
     }
 }
 
-/// Updates the sender's version vector and concurrent writes with the entries that the sender has
-/// not seen, and adds the changes in those entries to the rescues. Returns `None` if the log does
-/// not have all those entries.
+/// Brings a batch of local writes up to date with the log entries that its sender has not seen.
+/// Returns the updated version vector, and the conflicting writes for each key. Also adds the
+/// changes in those entries to the batch's rescues (saved key values). Returns `None` if the log
+/// does not have all those entries.
 fn catch_up(
     delivery: &mut Delivery,
     log: &Log,
@@ -270,7 +279,8 @@ fn catch_up(
         return None;
     }
     let mut versions = delivery.versions.clone();
-    // The oldest write of a key has the most concurrent writes.
+    // Iterate in reverse, so that each key keeps the conflicts of its oldest write. That write has
+    // the most conflicts.
     let mut concurrent: BTreeMap<_, _> = delivery
         .items
         .iter()
@@ -284,8 +294,8 @@ fn catch_up(
         .collect();
     for entry in log.after(delivery.seen.entry.number) {
         let id = WriteId::of_entry(entry.id.number);
-        // For another datacenter's delivery, its record is enough. Only a rescue needs the effects
-        // too.
+        // If the entry holds another datacenter's local writes, its `DeliveryRecord` is enough to
+        // find conflicts. Decode its commands only if a rescue needs them.
         let seen = ForeignEntry::read_unless(entry, format, |it| {
             rescues.is_empty() || it.is_for(delivery.sender)
         });

@@ -1,6 +1,6 @@
-//! Tombstones: when keys were last replaced or deleted. A sender that has made a full copy of the
-//! home has not seen those entries. Without tombstones, its older writes would recreate a deleted
-//! key.
+//! Keeps tombstones at the home: the times at which keys were last replaced or deleted. A replica
+//! in another datacenter that has made a full copy of the home has not seen those log entries.
+//! Without tombstones, its older local writes would recreate a deleted key.
 
 use std::collections::BTreeMap;
 
@@ -18,11 +18,12 @@ const KEYS: usize = 100_000;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Replacements {
-    /// The table is filled only once local writes are in use, so other rings do not pay for it.
+    /// Whether local writes are in use. The table is filled only then, so that other rings do not
+    /// pay for it.
     is_needed: bool,
     read: LogIndex,
-    /// By key hash: when the key was replaced, and the id of the write if it was a delivered local
-    /// write.
+    /// For each key hash, when the key was last replaced. If a local write has replaced the key,
+    /// the value also has that write's id.
     newer: BTreeMap<u64, (u64, WriteId)>,
     older: BTreeMap<u64, (u64, WriteId)>,
     flushed_at: u64,
@@ -55,7 +56,7 @@ impl Replacements {
             for effect in format.effects(&entry.effects) {
                 match effect {
                     // Ignore a removal, because it may be an expiry. A client's deletion is logged
-                    // with a second effect, which does count.
+                    // with a second command, which does count as a replacement.
                     Effect::Write(write, expiry)
                         if write.kind == WriteKind::Replace && expiry != Some(Expiry::ABSENT) =>
                     {
@@ -68,8 +69,8 @@ impl Replacements {
         }
     }
 
-    /// Starts reading from the beginning again, because the next log may have different entries at
-    /// the same indexes.
+    /// Makes the next `read` start at the beginning of the log, because a replaced log may have
+    /// different entries at the same indexes.
     pub(super) fn rewind(&mut self) {
         self.read = LogIndex::ZERO;
     }
@@ -102,8 +103,8 @@ impl Replacements {
         })
     }
 
-    /// Adds the replacements and flushes that the sender of a write may have missed to
-    /// `concurrent`.
+    /// Updates `concurrent` with the last replacement of the key and the last flush, because the
+    /// sender of `write` may have missed them.
     pub(super) fn complete(&self, write: &LocalWrite, concurrent: &mut ConcurrentWrites) {
         let mut latest = self.flushed_at;
         match self.last_of(&write.key) {

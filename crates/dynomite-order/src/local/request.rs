@@ -1,4 +1,5 @@
-//! A request that a following datacenter answers itself, and the local writes that result from it.
+//! Represents a request that a datacenter answers without the home, and derives the local writes
+//! that result from it.
 
 use bytes::Bytes;
 
@@ -17,13 +18,13 @@ pub(super) struct Request {
     pub(super) keys: Vec<Bytes>,
     /// The request's writes; empty for a read.
     pub(super) plain: PlainWrite,
-    /// The round of sharing with the peers that a majority must confirm before the request
-    /// proceeds.
+    /// The round of the write exchange with the peers that a majority must confirm before the
+    /// request proceeds. `None` if the request needs no majority.
     pub(super) round: Option<u64>,
 }
 
 impl Request {
-    /// `None` if only the home can answer.
+    /// Parses an operation. Returns `None` if only the home can answer it.
     pub(super) fn of(submission: &Submission, format: &dyn LocalFormat) -> Option<Self> {
         let Operation { write, payload, .. } = &submission.operation;
         let (keys, plain) = if *write {
@@ -47,7 +48,8 @@ impl Request {
         &self.submission.operation
     }
 
-    /// The journal space that the request needs.
+    /// Returns the bytes that the request's writes need in the journal (the queue of writes for the
+    /// home).
     pub(super) fn bytes(&self) -> u64 {
         self.plain
             .writes
@@ -56,8 +58,9 @@ impl Request {
             .sum()
     }
 
-    /// The steps for the store: read the expiry times of the written keys, run the request, and
-    /// read the times again. A blind write needs only the first reads.
+    /// Returns the commands for the store: read the expiry times of the written keys, run the
+    /// request, and read the times again. A *blind* write, which does not depend on the old values,
+    /// needs only the first reads.
     pub(super) fn steps(&self) -> Vec<Step> {
         let writes = &self.plain.writes;
         let questions = || writes.iter().map(|it| Step::ReadExpiry(it.key.clone()));
@@ -80,8 +83,8 @@ impl Request {
         }
     }
 
-    /// The request's write to one of its keys, built from the outcomes of its steps; `None` if
-    /// nothing has changed.
+    /// Builds the request's write to the key at `index`, from the store's replies to `steps`.
+    /// Returns `None` if nothing has changed.
     pub(super) fn write(
         &self,
         index: usize,

@@ -1,9 +1,11 @@
-//! Writes that the home has lost, and then regained as part of a key's rescued value. They must be
-//! skipped when their datacenter delivers them again.
+//! Remembers the local writes that the home has lost, and then regained as part of a *rescue*: a
+//! copy of a key's complete value from another datacenter. The home must skip these writes when
+//! that datacenter sends them again.
 //!
-//! The list is a record in the store, next to the version vector, because another leader may
-//! receive that second delivery. A leader reads the record once and then appends to it, so the cost
-//! of a delivery does not grow with the record.
+//! The list is kept in an internal key of the store, called the *record*, next to the version
+//! vector. That is because another leader may receive the repeated writes. A leader reads the
+//! record once and then appends to it, so the cost of a batch of writes does not grow with the
+//! record.
 
 use std::collections::BTreeMap;
 
@@ -20,9 +22,9 @@ const HEADER: &str = "1\n";
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct RescuedWrites {
-    /// The writes that each key's rescued value includes, by the escaped key.
+    /// For each key, the lost writes that its rescued value includes. The keys are escaped.
     by_key: BTreeMap<String, VersionVector>,
-    /// The record can be cleared once these writes are delivered.
+    /// All lost writes. The record can be cleared once they have been sent to the home again.
     awaited: VersionVector,
     /// The lines that are not yet in the store.
     unsaved: Vec<u8>,
@@ -34,8 +36,8 @@ pub(super) struct RescuedWrites {
 }
 
 impl RescuedWrites {
-    /// The step that reads the record, or only its length if the content is known. That read also
-    /// keeps the record from being evicted as unused.
+    /// Returns the command that reads the stored list, or only its length if the content is known.
+    /// That read also keeps the store from evicting the list as unused.
     pub(super) fn question(&self) -> Step {
         match self.stored_bytes {
             Some(_) => Step::ReadRecordLength(RESCUED_KEY),
@@ -43,8 +45,8 @@ impl RescuedWrites {
         }
     }
 
-    /// Handles the reply to `question`. Returns false if the store's record has changed, as after a
-    /// flush, and must be read again.
+    /// Handles the store's reply to `question`. Returns false if the stored list has changed, for
+    /// example by a flush, and must be read again.
     pub(super) fn handle_answer(&mut self, answer: &Outcome) -> bool {
         match answer {
             Outcome::Number(bytes) if self.stored_bytes == Some(*bytes) => {}
@@ -54,7 +56,7 @@ impl RescuedWrites {
         self.stored_bytes.is_some()
     }
 
-    /// Parses the record, and skips corrupt lines.
+    /// Parses the stored list, and skips corrupt lines.
     fn parse(text: &[u8]) -> Self {
         let mut rescued = Self {
             stored_bytes: Some(text.len() as u64),
@@ -86,7 +88,9 @@ impl RescuedWrites {
                 .is_some_and(|it| it.has(id))
     }
 
-    /// The key now has the value of a rescue that `includes` these writes and entries.
+    /// Records that the key was restored from a saved value (a rescue). `includes` says which
+    /// writes and log entries that value includes. Those of its writes that are not in `delivered`
+    /// must be skipped later.
     pub(super) fn insert(
         &mut self,
         key: &[u8],
@@ -101,8 +105,8 @@ impl RescuedWrites {
         }
     }
 
-    /// The step that brings the store's record up to date. The store has no record unless the home
-    /// has lost writes.
+    /// Returns the command that updates the list of lost writes in the store, if needed. The store
+    /// has no list unless the home has lost writes.
     pub(super) fn save(&mut self, delivered: &VersionVector) -> Option<Step> {
         let stored = self.stored_bytes?;
         if delivered.has_all(&self.awaited) {
@@ -139,7 +143,8 @@ mod tests {
         }
     }
 
-    /// A leader with its store's record, and the bytes that have passed between them.
+    /// A mock of the home's leader: its `RescuedWrites`, the copy of that list in its store, and
+    /// the number of bytes transferred between the two.
     #[derive(Default)]
     struct Home {
         rescued: RescuedWrites,
@@ -166,7 +171,8 @@ mod tests {
             Outcome::Answer(text)
         }
 
-        /// A rescue with the writes up to `timestamp` arrives while the version vector has those up to `delivered`.
+        /// Simulates the arrival of a saved key value (a rescue) that includes the writes up to
+        /// `timestamp`. The home has the writes up to `delivered`.
         fn rescue(&mut self, key: &[u8], timestamp: u64, delivered: u64) {
             assert!((0..2).any(|_| {
                 let answer = self.execute(self.rescued.question());

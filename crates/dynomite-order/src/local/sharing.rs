@@ -1,5 +1,5 @@
-//! FIFO reliable broadcast: replicates the journal to the other replicas of the datacenter, in
-//! order and without gaps.
+//! Replicates the journal (the queue of local writes for the home) to the other replicas of the
+//! datacenter, in order and without gaps. This is a FIFO reliable broadcast.
 //!
 //! A request that needs a quorum begins a numbered *round*. A peer confirms a round when it and
 //! this replica have exchanged all writes that they had. All peers get each write at once, but only
@@ -15,15 +15,16 @@ use crate::output::Outbox;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Share {
-    /// The incarnations of the sender, and of the receiver that `wants` and `confirms` are meant for.
+    /// The process ids (incarnations) of the sender and of the intended receiver. A receiver that
+    /// has restarted since ignores `wants` and `confirms`.
     pub from: NodeId,
     pub to: NodeId,
-    /// The offsets in the sender's journal before and after the record.
+    /// The offsets in the sender's journal before and after the writes in `record`.
     pub after: u64,
     pub end: u64,
     pub record: JournalRecord,
-    /// The sender has more writes, and waits until it is asked for them. Until then, `round` and
-    /// `confirms` are ignored.
+    /// Whether the sender has more writes, which it sends only on request. If set, the receiver
+    /// ignores `round` and `confirms`.
     pub has_more: bool,
     pub round: u64,
     pub confirms: u64,
@@ -31,7 +32,7 @@ pub(super) struct Share {
     pub wants: Option<u64>,
 }
 
-/// The exchange with one peer.
+/// The state of the exchange of local writes with one peer.
 #[derive(Debug, Clone, Default)]
 struct Exchange {
     incarnation: Option<NodeId>,
@@ -56,7 +57,8 @@ pub(super) struct Sharing {
     exchanges: BTreeMap<PeerId, Exchange>,
     round: u64,
     sent_round: u64,
-    /// The next round whose confirmations show which peers are slower than a majority.
+    /// The next round that is used to find the slow peers. A peer is slow if a majority confirms
+    /// this round before that peer does.
     race: u64,
     /// The peers that were slower than a majority. They are not asked to confirm rounds until the
     /// next tick.
@@ -64,7 +66,8 @@ pub(super) struct Sharing {
 }
 
 impl Sharing {
-    /// Begins a round that covers all writes now in the journal, and returns its number.
+    /// Begins a round of the exchange with the peers, and returns its number. A peer that confirms
+    /// the round has all writes that are now in the journal.
     pub(super) fn next_round(&mut self) -> u64 {
         self.round = self.sent_round + 1;
         self.round
@@ -105,7 +108,8 @@ impl Sharing {
         }
     }
 
-    /// Sends each peer a message soon, from which it can detect whether earlier messages were lost.
+    /// Schedules a message to each peer, from which the peer can detect whether earlier messages
+    /// were lost.
     pub(super) fn repeat(&mut self, group: &Group) {
         self.exchanges.retain(|id, _| group.index_of(*id).is_some());
         self.spare_nobody();
@@ -115,8 +119,8 @@ impl Sharing {
         }
     }
 
-    /// Returns the record if it follows the earlier records without a gap. The caller must add it
-    /// to the journal.
+    /// Handles a peer's message. Returns its writes if they follow the peer's earlier writes
+    /// without a gap. The caller must add them to the journal.
     pub(super) fn receive(
         &mut self,
         peer: PeerId,
@@ -149,7 +153,8 @@ impl Sharing {
         continues.then_some(share.record)
     }
 
-    /// Sends what peers wait for, and with `flushes` all other new writes too.
+    /// Sends the messages that are due, such as replies and requests for confirmation. If `flushes`
+    /// is set, also sends every peer the new writes.
     pub(super) fn send(
         &mut self,
         own: NodeId,

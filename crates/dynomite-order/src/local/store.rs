@@ -1,4 +1,5 @@
-//! What [local writes](crate::local) need of a store: a few kinds of step, and the meaning of its commands.
+//! Defines what [local writes](crate::local) need from a store: a few kinds of command ([`Step`]),
+//! and a parser for the store's requests.
 
 use bytes::Bytes;
 
@@ -6,10 +7,12 @@ use crate::store::{Store, Ticket};
 
 /// A store that [`LocalWrites`](super::LocalWrites) can use.
 pub trait LocalStore: Store {
-    /// `None` if the store supports neither overlays nor deliveries.
+    /// Returns the parser for the store's commands. `None` if the store does not support local
+    /// writes.
     fn local_format(&self) -> Option<&'static dyn LocalFormat>;
-    /// Executes steps, for [`StoreEvent::Transacted`](crate::StoreEvent::Transacted). Called only if the
-    /// store has a [`LocalFormat`].
+    /// Executes a transaction, and reports the replies later in
+    /// [`StoreEvent::Transacted`](crate::StoreEvent::Transacted). Called only if the store has a
+    /// [`LocalFormat`].
     fn transact(&mut self, ticket: Ticket, transaction: Transaction);
 }
 
@@ -41,7 +44,7 @@ pub enum WriteKind {
     Rescue,
 }
 
-/// The part of a request or an effect that concerns one key.
+/// The part of a request or of a replicated command that concerns one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyWrite {
     pub key: Bytes,
@@ -58,40 +61,41 @@ impl KeyWrite {
     }
 }
 
-/// A request that a following datacenter may execute itself.
+/// A write request that a datacenter may execute itself, without waiting for the home.
 #[derive(Debug, Clone, Default)]
 pub struct PlainWrite {
     /// The writes to each key. They share no memory with the request, whose buffer may be much
     /// larger.
     pub writes: Vec<KeyWrite>,
-    /// Present for a *blind* write, which cannot fail and does not depend on the keys' old values:
-    /// its answer, and the keys' new expiry time.
+    /// For a *blind* write, its answer and the keys' new expiry time. A blind write, such as a
+    /// plain `SET`, cannot fail and does not depend on the keys' old values.
     pub blind: Option<(Bytes, Expiry)>,
-    /// The request to run on the overlays instead, if a follower's store would execute the original
-    /// differently.
+    /// The request to run locally in place of the original, if a follower's store would execute the
+    /// original differently.
     pub substitute: Option<Bytes>,
 }
 
-/// One effect in an entry.
+/// One change that a log entry makes to the data.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// With the key's new expiry time, if the effect sets one.
+    /// A write to one key, with the key's new expiry time if the write sets one.
     Write(KeyWrite, Option<Expiry>),
     Flush,
-    /// The version vector was evicted.
+    /// The store has evicted the version vector, which says which local writes the home has
+    /// executed.
     VersionsLost,
 }
 
-/// The meaning of a store's requests and effects.
+/// Parses a store's requests and replicated commands, to find out what they do to each key.
 pub trait LocalFormat {
-    /// All keys of a request; `None` if it may concern any key.
+    /// Returns all keys of a request. `None` if the request may concern any key.
     fn keys(&self, request: &Bytes) -> Option<Vec<Bytes>>;
 
     /// Splits a write into its changes to each key. `None` if only the home can execute the
     /// request.
     fn plain_write(&self, request: &Bytes, unix_millis: u64) -> Option<PlainWrite>;
 
-    /// What these effects do to the keys of clients.
+    /// Decodes the replicated commands of a log entry into their changes to clients' keys.
     fn effects(&self, effects: &[u8]) -> Vec<Effect>;
 }
 
@@ -112,10 +116,11 @@ pub enum Step {
     ReadSize(Bytes),
     /// Yields the command that restores the key's value; empty for a missing key.
     ReadValue(Bytes),
-    /// Copies a key of the replicated data to the overlays.
+    /// Copies a key from the replicated data to the *overlays*, which are the temporary key copies
+    /// that local writes change.
     Copy(Bytes),
-    /// Yields the text of this internal key, which is stored next to the applied position. A
-    /// missing record yields an empty text.
+    /// Yields the text of an internal key (a *record*), which the store keeps outside the clients'
+    /// data. A missing record yields an empty text.
     ReadRecord(&'static str),
     ReadRecordLength(&'static str),
     WriteRecord(&'static str, Bytes),
@@ -132,7 +137,7 @@ pub enum Transaction {
     Overlays(Vec<Step>),
     /// Reads of the replicated data.
     Read(Vec<Step>),
-    /// On an idle leader's store: the steps form a batch of their own. The store reports their
-    /// outcomes first, and then the batch.
+    /// On an idle leader's store: runs the steps on the replicated data, as a batch that gets its
+    /// own log entry. The store reports the steps' replies first, and then the batch.
     Batch(Vec<Step>),
 }

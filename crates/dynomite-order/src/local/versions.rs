@@ -1,7 +1,9 @@
-//! A version vector: the last timestamp of each author, which stands for all earlier writes of that author too.
+//! Implements the version vector of local writes. For each *author* (a replica process that
+//! acknowledges writes), it holds one timestamp. That timestamp also covers all earlier writes of
+//! the author.
 //!
 //! For example, `{A: 12, B: 7}` includes A's write 9, but not B's write 9. The home's store keeps
-//! the vector of the delivered writes, called the *ledger*, at `LEDGER_KEY`.
+//! the vector of the local writes that it has executed at `LEDGER_KEY`.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +13,8 @@ use super::write::{Author, WriteId};
 
 /// The version of the text format. `tests/recorded/` has a sample.
 const FORMAT: u64 = 1;
-/// How many authors of each datacenter are listed individually. A datacenter delivers in timestamp
-/// order, so one timestamp can cover all its older authors.
+/// How many authors of each datacenter are listed individually. A datacenter sends its writes to
+/// the home in timestamp order, so one timestamp can cover all its older authors.
 const AUTHORS: usize = 24;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -56,8 +58,8 @@ impl VersionVector {
         other.ids().for_each(|id| self.add(id));
     }
 
-    /// Folds a datacenter's oldest authors into one timestamp. Each restart of a replica creates a
-    /// new author, so the vector would otherwise keep growing.
+    /// Replaces a datacenter's oldest authors (replica processes) with one shared timestamp. Each
+    /// restart of a replica creates a new author, so the vector would otherwise keep growing.
     pub(super) fn fold_old_authors(&mut self, datacenter: Author) {
         let named = self
             .ids()
@@ -83,7 +85,7 @@ impl VersionVector {
             .into()
     }
 
-    /// `None` for a missing or damaged version vector.
+    /// Parses the output of `text`. Returns `None` for a missing or damaged version vector.
     pub(super) fn parse(text: &[u8]) -> Option<Self> {
         let mut words = str::from_utf8(text).ok()?.split(' ');
         words.next().filter(|it| it.parse() == Ok(FORMAT))?;

@@ -1,7 +1,9 @@
-//! A local write, and its timestamp from a hybrid logical clock.
+//! Defines a *local write*, which a datacenter acknowledges before the home has it. Its timestamp
+//! comes from a hybrid logical clock.
 //!
-//! The *author* is the incarnation of the replica that has answered the write. If its clock says
-//! 100 ms and it knows a write from 105 ms, its next write gets 105 ms and a higher counter.
+//! The *author* is the replica process that has answered the write. A restarted replica is a new
+//! author. If an author's clock says 100 ms and it knows a write from 105 ms, its next write gets
+//! 105 ms and a higher counter.
 
 use bytes::Bytes;
 use dynomite_protocol::home::DatacenterId;
@@ -13,8 +15,8 @@ use crate::interface::NodeId;
 
 /// The lower bits of a timestamp count the writes of one millisecond.
 const COUNTER_BITS: u32 = 12;
-/// The lower bits of an author identify the replica's incarnation, and the upper bits its
-/// datacenter.
+/// This many lower bits of an author identify one run of the replica's process. The upper bits
+/// identify its datacenter.
 const START_BITS: u32 = 48;
 /// Bytes of memory that a pending write uses in addition to its key and its command.
 pub(super) const OVERHEAD: u64 = 384;
@@ -41,7 +43,8 @@ impl Author {
     }
 }
 
-/// Writes are ordered by their timestamps.
+/// Identifies a local write. Ids sort by timestamp, and then by the replica that has answered the
+/// write.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct WriteId {
     pub timestamp: u64,
@@ -60,8 +63,9 @@ impl WriteId {
         }
     }
 
-    /// A pseudo-id for an entry of the home's log, for use in [`LocalWrite::includes`]. Its author
-    /// belongs to no datacenter.
+    /// Returns a pseudo-id for an entry of the home's log, so that the version vector
+    /// [`LocalWrite::includes`] can cover log entries too. The id's author belongs to no
+    /// datacenter.
     pub(super) fn of_entry(number: LogIndex) -> Self {
         Self {
             timestamp: number.0,
@@ -77,14 +81,16 @@ impl WriteId {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct LocalWrite {
     pub id: WriteId,
-    /// The time for last-writer-wins against concurrent writes. For a rescue, it is the time when
-    /// the key was last created or replaced.
+    /// The time that decides conflicts with other datacenters' writes, by last-writer-wins. For a
+    /// *rescue* (a copy of a key's value that restores the key if it has expired at the home), it
+    /// is the time when the key was last created or replaced.
     pub time: u64,
-    /// See [`KeyWrite`](crate::KeyWrite) for these three.
+    /// The key, the kind of write and its command, as in [`KeyWrite`](crate::KeyWrite).
     pub key: Bytes,
     pub kind: WriteKind,
     pub command: Bytes,
-    /// The key's expiry time in the author's overlay, before and after the write.
+    /// The key's expiry time before and after the write, at the replica that has answered the
+    /// write.
     pub before: Expiry,
     pub after: Expiry,
     /// For a rescue: the writes of other authors, and the log entries, that its value includes.
@@ -98,7 +104,8 @@ impl LocalWrite {
         (self.key.len() + self.command.len()) as u64 + OVERHEAD
     }
 
-    /// For a rescue: whether its value includes the result of the write `id`.
+    /// For a rescue (a saved copy of a key's value): whether the value includes the result of the
+    /// write `id`.
     pub(super) fn has_seen(&self, id: WriteId) -> bool {
         self.includes.has(id) || id.author == self.id.author && id < self.id
     }

@@ -1,4 +1,4 @@
-//! One entry of the log, and the answers in it.
+//! Defines a log entry, and the encoding of the answers (replies to clients) and metadata in it.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use dynomite_protocol::archive::{ArchivedEntry, Stamp};
@@ -11,41 +11,44 @@ use crate::limits::MESSAGE_BYTES;
 use crate::store::EffectFormat;
 use crate::wire::{Field, fields};
 
-/// An entry stores metadata as pseudo-answers, under reserved coordinator ids and the request id 0,
-/// which no request has. This one is the tally (the running count of writes), which comes first.
+/// An entry stores its metadata as *pseudo-answers* among the answers to clients. Each has a
+/// reserved sender id and the request id 0, which no request has. This id marks the tally (the
+/// running count of writes), which comes first.
 const TALLY: (u64, u64) = (u64::MAX, 0);
-/// The pseudo-answer with the attachment of the [extension](crate::extension). Only the tally may
-/// precede it.
+/// The id of the pseudo-answer with the data that the [extension](crate::extension) attaches, such
+/// as the results of local writes. Only the tally may precede it.
 const ATTACHMENT: (u64, u64) = (u64::MAX - 1, 0);
-/// The pseudo-answer with the keys of the entry's requests. It follows the real answers.
+/// The id of the pseudo-answer with the keys of the entry's requests. It follows the real answers.
 const REQUEST_KEYS: (u64, u64) = (u64::MAX - 2, 0);
-/// The pseudo-answer that marks a repair entry. It comes first, in place of the tally.
+/// The id of the pseudo-answer that marks a repair entry, which resends the leader's values of
+/// keys. It comes first, in place of the tally.
 const REPAIR: (u64, u64) = (u64::MAX - 3, 0);
-/// The pseudo-answer with the stamp for the archive. It comes last, so that older releases find the
-/// other metadata where they expect it.
+/// The id of the pseudo-answer with the timestamp for point-in-time recovery. It comes last, so
+/// that older releases find the other metadata where they expect it.
 const STAMP: (u64, u64) = (u64::MAX - 4, 0);
-/// The pseudo-answers that describe the entry's `DC_ONE` writes, and the entry that a merge has
-/// replayed. Both follow the real answers.
+/// The ids of two pseudo-answers for merging `DC_ONE` writes after a partition. The first describes
+/// the entry's `DC_ONE` writes. The second identifies the original entry, if this entry replays an
+/// entry from the other side. Both follow the real answers.
 const WRITES: (u64, u64) = (u64::MAX - 5, 0);
 const SOURCE: (u64, u64) = (u64::MAX - 6, 0);
-/// Buffer size that is enough for a tally or a stamp.
+/// Buffer size that is enough for an encoded `Tally` or `Stamp`.
 const MARK_BYTES: usize = 64;
-/// Effects or answers of this size fill much of their message, so a follower keeps a slice of the
-/// message instead of a copy.
+/// If an entry's commands or answers have at least this size, a follower keeps a slice of their
+/// message instead of a copy. They fill much of the message, so little memory is wasted.
 const SHARED_BYTES: usize = MESSAGE_BYTES / 8;
 
-/// A log entry: the effects and answers that the leader's store has produced for a batch of
-/// requests.
+/// A log entry. It holds the changes (*effects*) and the answers that the leader's store has
+/// produced for a batch of requests.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub id: EntryId,
-    /// Marks the final entry, which ends the order. After it, coordinators replicate their writes
-    /// without a leader again.
+    /// Marks the final entry, which switches leader-based replication off. After it, each engine
+    /// sends its clients' writes to all racks itself.
     pub ends: bool,
-    /// Commands that repeat the change. Their expiry times are by the clock of the replica that
-    /// holds this log.
+    /// Deterministic commands that repeat the changes. Their expiry times use the clock of the
+    /// replica that holds this log.
     pub effects: Bytes,
-    /// See [`answers_in`].
+    /// The encoded answers to the requests, and the entry's metadata. [`answers_in`] decodes them.
     pub answers: Bytes,
 }
 
@@ -56,8 +59,8 @@ impl Entry {
         self.first_answer(TALLY)
     }
 
-    /// A repair entry, whose `effects` set the values of all keys that the entries after `after`
-    /// have written.
+    /// Creates a repair entry. Its `effects` set the current value of every key that was written by
+    /// an entry after the index `after`.
     pub(crate) fn repairing(after: LogIndex, effects: Bytes, answers: Bytes) -> Self {
         let mut entry = Self {
             effects,
@@ -68,8 +71,8 @@ impl Entry {
         entry
     }
 
-    /// For a repair entry, the entries that it replaces. The span is empty if the entry has
-    /// salvaged values.
+    /// For a repair entry, returns the range of entries that it replaces. The range is empty if the
+    /// repair only spreads the values that this store has kept (a salvage).
     pub(crate) fn repairs(&self) -> Option<Span> {
         Some(Span {
             after: self.first_answer(REPAIR)?,
@@ -77,7 +80,8 @@ impl Entry {
         })
     }
 
-    /// The keys of the requests whose effects may omit a key.
+    /// Returns the keys that the entry's requests have named. They are recorded only for requests
+    /// whose replicated commands may omit a key.
     pub(crate) fn request_keys(&self) -> Vec<Bytes> {
         self.answer(REQUEST_KEYS).unwrap_or_default()
     }
@@ -86,8 +90,8 @@ impl Entry {
         self.append(REQUEST_KEYS, keys);
     }
 
-    /// The keys and retries of the entry's `DC_ONE` writes. `None` for quorum writes, and in the
-    /// entries of release 0.5.
+    /// Returns the keys and retries of the entry's `DC_ONE` writes, which are needed to merge logs
+    /// after a partition. `None` for quorum writes, and for entries written by release 0.5.
     pub(crate) fn writes(&self) -> Option<Writes> {
         self.answer(WRITES)
     }
@@ -131,7 +135,8 @@ impl Entry {
         T::take(&mut content)
     }
 
-    /// A new entry is the only owner of its answers, so their buffer can grow in place.
+    /// Adds metadata after the entry's answers. A new entry is the only owner of their buffer, so
+    /// the buffer can grow in place.
     fn append(&mut self, name: (u64, u64), content: &impl Field) {
         let answer = as_answer(name, content);
         let mut answers = Vec::from(std::mem::take(&mut self.answers));
@@ -175,7 +180,7 @@ impl Entry {
     /// follower's clock.
     pub(crate) fn received(mut self, format: &dyn EffectFormat, clock_shift: i64) -> Self {
         for bytes in [&mut self.effects, &mut self.answers] {
-            // A slice would keep its whole message in memory.
+            // Copy small contents, because a slice would keep its whole message in memory.
             if bytes.len() < SHARED_BYTES {
                 *bytes = Bytes::copy_from_slice(bytes);
             }
@@ -199,7 +204,8 @@ pub(crate) fn put_answer(answers: &mut BytesMut, origin: u64, id: u64, reply: &[
     answers.put_slice(reply);
 }
 
-/// The answers of an entry: coordinator, request id, reply.
+/// Decodes the answers of an entry. Each item has the id of the engine that sent the request, the
+/// request id, and the reply.
 pub(crate) fn answers_in(answers: &Bytes) -> impl Iterator<Item = (u64, u64, Bytes)> + use<> {
     let mut rest = answers.clone();
     std::iter::from_fn(move || {

@@ -1,5 +1,5 @@
-//! The Raft log in memory, which has only the latest entries. The store holds the result of all
-//! earlier entries.
+//! Keeps the Raft log in memory. The log has only the latest entries, and the store holds the
+//! result of all earlier entries.
 
 mod entry;
 mod reader;
@@ -21,13 +21,14 @@ use crate::limits::{
 
 /// Bytes of memory that an entry uses in addition to its contents.
 const OVERHEAD: u64 = 200;
-/// Bytes that an entry uses in a backlog file in addition to its contents.
+/// Bytes that an entry uses in the log files on the volume (the backlog), in addition to its
+/// contents.
 const SAVED_OVERHEAD: u64 = 41;
 /// The most terms that a heartbeat lists. A replica that has missed more elections needs a full
 /// copy.
 const MAX_TERMS: usize = 64;
 
-/// The entries after `after`, up to `last`.
+/// A range of log entries: those after the index `after`, up to and including `last`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Span {
     pub after: LogIndex,
@@ -40,7 +41,8 @@ impl Span {
     }
 }
 
-/// Entries that precede another replica's log, and the position before them.
+/// Entries that precede the start of another replica's log, with the log position before them. That
+/// replica uses them to extend its log backwards.
 pub(crate) type Earlier = (OrderPosition, Vec<Entry>);
 
 /// Running totals over all entries up to one entry, in bytes.
@@ -59,36 +61,41 @@ struct Kept {
     entry: Entry,
     at: Duration,
     total: LogTotals,
-    /// How many of its writes this replica has acknowledged at `DC_ONE` before it was committed.
+    /// How many of the entry's writes this replica has acknowledged at `DC_ONE` before the entry
+    /// was committed.
     acknowledged: u64,
     is_all_acknowledged: bool,
 }
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Log {
-    /// See [`OrderPosition`] for these three.
+    /// The cluster id, the id of the data before the first entry, and the commit index. See
+    /// [`OrderPosition`].
     history: u64,
     base: u64,
     committed: LogIndex,
 
-    /// Ticks since the entry that ends the order.
+    /// Ticks since the log got its final entry, which switches leader-based replication off.
     ended_ticks: u32,
-    /// The index before the first entry.
+    /// The index just before the first entry in memory.
     first: LogIndex,
     entries: VecDeque<Kept>,
     /// The last entry of each term, from the term of `first` on.
     terms: Vec<EntryId>,
-    /// The last entry of an elected term at or before `first`.
+    /// The last entry at or before `first` that an elected leader has written. A leader without a
+    /// majority is *unelected*, and its entries do not count here.
     first_elected: EntryId,
     first_total: LogTotals,
     /// The index and the size of each large entry.
     large: Vec<(LogIndex, u64)>,
-    /// For each repair entry, the entries that it replaces. The repair entry directly follows them.
+    /// For each *repair entry*, which resends the values of keys, the range of entries that it
+    /// replaces. The repair entry directly follows that range.
     repairs: VecDeque<Span>,
     /// Entries that were acknowledged at `DC_ONE` and compacted before they committed: the newest
     /// index, and their number of writes.
     dropped_unconfirmed: (LogIndex, u64),
-    /// The last request id of each coordinator in the whole log.
+    /// For each coordinator (an engine that sends client requests), its last request id in the
+    /// whole log. Used to recognise retries.
     last_ids: BTreeMap<u64, u64>,
     /// The last request id of each coordinator in the compacted entries, with the time of
     /// compaction.
@@ -130,8 +137,8 @@ impl Log {
         self.base = base;
     }
 
-    /// Whether the data before the first entry has an id. A new log has none until its store has
-    /// reported its key count.
+    /// Whether the log has a `base`, the id of the store's data before the first entry. A new log
+    /// gets that id once its store has reported its key count.
     pub(crate) fn has_base(&self) -> bool {
         self.base != 0
     }
@@ -140,8 +147,8 @@ impl Log {
         self.committed
     }
 
-    /// Advances the commit index, but not past the last entry: a follower may learn of commits
-    /// before it has their entries.
+    /// Advances the commit index. It stops at the last entry, because a follower may learn of
+    /// commits before it has their entries.
     pub(crate) fn commit(&mut self, number: LogIndex) {
         self.committed = self.committed.max(number.min(self.last()));
     }
@@ -191,13 +198,14 @@ impl Log {
         self.after(number).any(|it| !it.effects.is_empty())
     }
 
-    /// For each repair entry after `number`, the entries that it replaces.
+    /// For each repair entry after the index `number`, returns the range of entries that it
+    /// replaces. A repair entry holds the current values of all keys that those entries wrote.
     pub(crate) fn repairs_after(&self, number: LogIndex) -> impl Iterator<Item = &Span> {
         self.repairs
             .range(self.repairs.partition_point(|it| it.last < number)..)
     }
 
-    /// The index of the first later repair entry that replaces all entries in `span`.
+    /// Returns the index of the first later repair entry that replaces all entries in `span`.
     pub(crate) fn repair_of(&self, span: Span) -> Option<LogIndex> {
         let mut later = self.repairs_after(span.last);
         later
@@ -205,14 +213,15 @@ impl Log {
             .map(|it| it.last + 1)
     }
 
-    /// Whether the last entry has the salvaged values of a store that had rejected an effect.
+    /// Whether the last entry is a *salvage*. A replica writes such an entry, with its own store's
+    /// values, after the store has rejected a replicated command and no leader could repair it.
     pub(crate) fn ends_in_salvage(&self) -> bool {
         self.repairs
             .back()
             .is_some_and(|it| it.is_empty() && it.last + 1 == self.last())
     }
 
-    /// The next entries, as many as fill one message.
+    /// Returns the entries after the index `number`, as many as fit into one message.
     pub(crate) fn piece_after(&self, number: LogIndex) -> impl Iterator<Item = &Entry> {
         let mut bytes = 0;
         self.after(number).take_while(move |entry| {
@@ -222,8 +231,8 @@ impl Log {
         })
     }
 
-    /// The entries after `number`, each with whether this replica counts it as acknowledged at
-    /// `DC_ONE`.
+    /// Returns the entries after the index `number`. Each comes with a flag: whether this replica
+    /// counts it as acknowledged to a client at `DC_ONE`.
     pub(crate) fn with_acknowledgements_after(
         &self,
         number: LogIndex,
@@ -236,8 +245,8 @@ impl Log {
         self.total_at(self.last()).entries - self.total_at(number).entries
     }
 
-    /// Bytes of the entries after `number`, plus the answers that were sent directly and wait for
-    /// those entries.
+    /// Returns the bytes of the entries after `number`, plus the bytes of their answers that were
+    /// sent to followers outside the log.
     pub(crate) fn traffic_after(&self, number: LogIndex) -> u64 {
         self.bytes_after(number) + self.total_at(self.last()).direct - self.total_at(number).direct
     }
@@ -258,9 +267,10 @@ impl Log {
         self.total_at(number).tally
     }
 
-    /// Continues the count of writes from this replica's `former` log, if this log has just begun
-    /// from files without an exact position. Such files may be far ahead of their saved count: a
-    /// leader saves the count only at the start of its term.
+    /// Continues the running count of writes (the tally) from this replica's `former` log. That is
+    /// needed if this log has just begun from store files without an exact log position. Such files
+    /// may be far ahead of their saved count, because a leader saves the count only at the start of
+    /// its term.
     pub(crate) fn continue_tally(&mut self, former: &OrderPosition) {
         let rank = |it: Tally| (it.fork, it.writes);
         if self.entries.is_empty()
@@ -311,8 +321,8 @@ impl Log {
         elected
     }
 
-    /// The position at an entry. [`OrderPosition::unconfirmed`] is left at 0, because computing it
-    /// takes a scan.
+    /// Returns the log position at the entry `number`. [`OrderPosition::unconfirmed`] is left at 0,
+    /// because computing it takes a scan.
     pub(crate) fn position_at(&self, number: LogIndex) -> OrderPosition {
         OrderPosition {
             history: self.history,
@@ -333,7 +343,7 @@ impl Log {
         self.position_at(self.last())
     }
 
-    /// How many writes were acknowledged and are not committed.
+    /// How many writes were acknowledged to clients at `DC_ONE` and are not committed yet.
     pub(crate) fn unconfirmed(&self) -> u64 {
         self.acknowledged_writes_after(self.committed)
     }
@@ -349,8 +359,9 @@ impl Log {
 
     pub(crate) fn acknowledge(&mut self, number: LogIndex, writes: u64) {
         if let Some(index) = self.index_after(number).checked_sub(1) {
-            // A salvage entry answers its requests with errors. So it does not count as
-            // acknowledged, and no leader merges its values.
+            // Do not count an entry that only restores key values (a repair or salvage), because it
+            // answers its requests with errors. No leader must merge its values as if they were
+            // acknowledged writes.
             let kept = &mut self.entries[index];
             if kept.entry.repairs().is_none() && !kept.is_all_acknowledged {
                 kept.acknowledged += writes;
@@ -358,8 +369,9 @@ impl Log {
         }
     }
 
-    /// Counts all writes in the entries of the unelected `term` after `after` as acknowledged. Any
-    /// replica may have answered them, and that replica may be unable to join the next leader.
+    /// Counts all writes of `term` after the index `after` as acknowledged. `term` belongs to a
+    /// leader without a majority. Any replica may have answered those writes, and that replica may
+    /// be unable to join the next leader.
     pub(crate) fn acknowledge_all(&mut self, term: Term, after: LogIndex) {
         let start = self.index_after(after);
         for kept in self.entries.range_mut(start..) {
@@ -372,8 +384,8 @@ impl Log {
         }
     }
 
-    /// The entries after `after`, up to `first`, as far as this log has them. They are for a
-    /// replica whose log begins after `first`.
+    /// Returns the entries after `after`, up to `first`, as far as this log has them. They are for
+    /// a replica whose log begins after `first`, and that needs to extend it backwards.
     pub(crate) fn earlier(&self, after: LogIndex, first: LogIndex) -> Option<Earlier> {
         let after = after.max(self.first);
         let entries: Vec<_> = self.between(after, first).cloned().collect();
@@ -413,9 +425,9 @@ impl Log {
         *self = log;
     }
 
-    /// The last entry that this log shares with another log, if neither log has compacted any later
-    /// entry. If the other log is a leader's, it may have grown since its heartbeat, but only in
-    /// the term `leads`.
+    /// Returns the last entry that this log shares with another log. `None` if either log has
+    /// compacted a later entry. `first` and `terms` come from the other replica's heartbeat. If
+    /// that replica leads, its log may have grown since, but only in the term `leads`.
     pub(crate) fn common_with(
         &self,
         first: LogIndex,
@@ -426,8 +438,8 @@ impl Log {
     }
 
     pub(crate) fn append(&mut self, now: Duration, entry: Entry) {
-        // Entries are looked up by their offset. After a gap, a store would get different entries
-        // than its position says.
+        // Crash on a gap, because entries are looked up by their offset. After a gap, a store would
+        // get different entries than its log position says.
         assert_eq!(entry.id.number, self.last() + 1, "the log must have no gap");
         match self.terms.last_mut() {
             Some(run) if run.term == entry.id.term => *run = entry.id,
@@ -465,7 +477,8 @@ impl Log {
         self.last_ids = self.ids_up_to(common.number);
     }
 
-    /// The id of the coordinator's last executed request; 0 if there was none.
+    /// Returns the id of the last executed request from the engine `origin`, or 0 if there was
+    /// none.
     pub(crate) fn last_id(&self, origin: u64) -> u64 {
         self.last_ids.get(&origin).copied().unwrap_or(0)
     }
@@ -489,9 +502,9 @@ impl Log {
         }
     }
 
-    /// Drops the entries that no replica and no reader needs, and the oldest entries of a full log.
-    /// The entries after `needed` always stay. `at_peers` is the lowest commit index of all peers
-    /// and readers.
+    /// Drops the entries that no replica needs any more, and the oldest entries of a full log. The
+    /// entries after `needed` always stay. `at_peers` is the lowest commit index of all peers and
+    /// other readers of the log, such as other datacenters.
     pub(crate) fn compact(
         &mut self,
         now: Duration,
@@ -500,7 +513,8 @@ impl Log {
         capacity: u64,
     ) {
         let everywhere = at_peers.min(self.committed);
-        // The entry that ends the order is never dropped.
+        // Never drop the final entry that switches leader-based replication off, because
+        // `has_ended` depends on it.
         let needed = needed.min(self.last().back(u64::from(self.has_ended())));
         // The largest entry does not count against the capacity, so that one huge request cannot
         // push out the entries that a replica needs.
@@ -567,14 +581,15 @@ pub(crate) fn last_shared(
     })
 }
 
-/// The coordinator and the id of each request that has its answer in this entry.
+/// Returns the sending engine's id and the request id of each request that has its answer in this
+/// entry.
 pub(crate) fn request_ids(entry: &Entry) -> Vec<(u64, u64)> {
     let mut ids = Vec::new();
     note_ids(entry, |origin, id| ids.push((origin, id)));
     ids
 }
 
-/// The last request id of each coordinator in these entries.
+/// For each engine that has sent requests in these entries, returns its last request id.
 pub(crate) fn last_ids<'a>(entries: impl Iterator<Item = &'a Entry>) -> Vec<(u64, u64)> {
     let mut ids = BTreeMap::new();
     for entry in entries {

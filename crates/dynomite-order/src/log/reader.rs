@@ -1,8 +1,9 @@
-//! The log for readers that are not followers, such as another datacenter or a range that moves.
+//! Gives access to the log for readers that are not followers, such as another datacenter, or the
+//! key migration of a rescale.
 //!
-//! A reader sees only the effects of committed entries, so it has nothing to repair after an election.
-//! It has no vote, and no write waits for it. Its whole state is a [`Cursor`], which is valid at every
-//! replica of the group.
+//! A reader sees only the changes in committed entries, so it has nothing to undo after an
+//! election. It has no vote, and no write waits for it. Its whole state is a [`Cursor`], which is
+//! valid at every replica of the token.
 
 use bytes::Bytes;
 pub use dynomite_protocol::cursor::Cursor;
@@ -23,12 +24,13 @@ pub enum ReadError {
     Diverged,
 }
 
-/// The committed entries of one replica.
+/// A read-only view of one replica's committed entries.
 #[derive(Debug, Clone, Copy)]
 pub struct LogReader<'a>(&'a Log);
 
 impl<'a> LogReader<'a> {
-    /// `None` before the first commit, because the history may still change until then.
+    /// Returns `None` before the first commit, because the log's cluster id (its `history`) may
+    /// still change until then.
     pub(crate) fn of(log: &'a Log) -> Option<Self> {
         (log.committed > LogIndex::ZERO).then_some(Self(log))
     }
@@ -54,8 +56,9 @@ impl<'a> LogReader<'a> {
         }
     }
 
-    /// The effects of each committed entry after `cursor`, with the cursor from which to continue
-    /// after that entry. Effects may be empty, and their expiry times are by this replica's clock.
+    /// Returns the replicated commands of each committed entry after `cursor`, with the cursor from
+    /// which to continue after that entry. An entry may have no commands. Their expiry times use
+    /// this replica's clock.
     pub fn after(
         self,
         cursor: Cursor,
@@ -68,7 +71,7 @@ impl<'a> LogReader<'a> {
     }
 }
 
-/// Consecutive committed entries.
+/// A sequence of consecutive committed entries, with the cursor before the first of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Run {
     pub after: Cursor,

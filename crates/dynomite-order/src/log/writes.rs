@@ -1,4 +1,5 @@
-//! What an entry says about its writes at `DC_ONE`, for a [merge](crate::merge).
+//! Defines the metadata that an entry has about its `DC_ONE` writes. A leader needs it to
+//! [merge](crate::merge) the writes of both sides after a partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +9,7 @@ use dynomite_protocol::order::EntryId;
 use crate::interface::identify_bytes;
 use crate::wire::fields;
 
-/// A coordinator, and the id of one of its requests.
+/// Identifies a request by the id of the engine that has sent it, and that engine's request number.
 pub(crate) type RequestId = (u64, u64);
 
 /// A short hash of a key. It only has to distinguish the few keys of one entry.
@@ -33,11 +34,12 @@ fn tag((origin, id): RequestId) -> u32 {
     low_half((origin.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) ^ id)
 }
 
-/// The keys of each `DC_ONE` write in an entry. A merge needs them, because effects do not say
-/// which request has caused them.
+/// Lists the keys of each `DC_ONE` write in an entry. Merging two logs after a partition needs
+/// them, because the entry's commands do not say which request has caused them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Writes {
-    /// A request's tag and a key's hash, for each key.
+    /// For each key of each write, the hash of the request's id (its `tag`) and the hash of the
+    /// key.
     keys: Bytes,
     /// The [retries](crate::Operation::retries) of the requests that have any.
     retries: Vec<(RequestId, u64)>,
@@ -82,14 +84,16 @@ impl Writes {
     }
 }
 
-/// Marks an entry in which a merge has replayed an entry from another log.
+/// Identifies where an entry came from, if a leader has replayed it from another replica's log
+/// after a partition (a *merge*).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Source {
     /// The original entry with these writes, however many merges have replayed them since.
     pub entry: EntryId,
-    /// The keys whose effects were left out as conflicts.
+    /// The keys whose changes were left out, because they conflict with the leader's writes.
     pub lost: Vec<Bytes>,
-    /// The keys whose effects were left out because this entry or a later entry has their values.
+    /// The keys whose changes were left out, because this entry or a later entry sets their
+    /// complete values.
     pub replaced: Vec<Bytes>,
     /// The keys whose complete values this entry restores.
     pub restored: Vec<Bytes>,

@@ -1,5 +1,5 @@
-//! The entries on each side of a partition, decoded into their requests and effects. A *branch* is
-//! one side's entries.
+//! Decodes the log entries on each side of a partition into their requests and *effects*
+//! (replicated commands), so that the leader can merge them. A *branch* is one side's entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use crate::log::{Entry, KeyHash, RequestId, Source, Writes, answers_in};
 use crate::store::{EffectFormat, Unit};
 
-/// One side's execution of a request.
+/// One execution of a request, on one side of the partition.
 #[derive(Debug, Clone)]
 pub(super) struct Execution {
     pub request: RequestId,
@@ -30,21 +30,21 @@ impl Execution {
 pub(super) enum Side {
     /// The leader's side.
     Ours,
-    /// The joining replica's side.
+    /// The side of the replica that is joining the leader after the partition.
     Theirs,
 }
 
-/// An entry of either side.
+/// A decoded log entry of either side of the partition.
 #[derive(Debug)]
 pub(super) struct Batch {
     pub source: Source,
     pub writes: Option<Writes>,
     pub executions: Vec<Execution>,
-    /// An earlier merge has created this entry, by replaying an entry of another log.
+    /// Whether an earlier merge has created this entry, by replaying an entry of another log.
     pub is_repetition: bool,
-    /// A replica may have answered its writes before a commit.
+    /// Whether the entry has `DC_ONE` writes, which a replica may have answered before a commit.
     pub is_at_one: bool,
-    /// The other side has this entry too, or has replayed it in an earlier merge.
+    /// Whether the other side has this entry too, or has replayed it in an earlier merge.
     pub is_on_both_sides: bool,
     effects: Bytes,
 }
@@ -66,7 +66,8 @@ impl Batch {
                 keys: named.map(|it| it.keys),
             })
         };
-        // The values in a repair entry are not effects of the requests that it lists.
+        // Ignore the requests of an entry that repairs keys. It lists requests, but its values are
+        // not their results.
         let has_requests = entry.repairs().is_none();
         let answers = answers_in(&entry.answers).filter(|it| it.1 != 0 && has_requests);
         Self {
@@ -83,8 +84,8 @@ impl Batch {
         }
     }
 
-    /// Returns a test of an effect's keys: true if a request has caused the effect, and false for
-    /// an expiry or an eviction.
+    /// Returns a function that tests the keys of one replicated command. The function returns true
+    /// if a client's request has caused the command, and false for an expiry or an eviction.
     pub(super) fn write_test(&self) -> impl Fn(&[Bytes]) -> bool + use<> {
         let named = self
             .executions
@@ -95,9 +96,11 @@ impl Batch {
         move |keys| is_any || keys.iter().any(|it| named.contains(&KeyHash::of(it)))
     }
 
-    /// The batch's effects, as atomic units. A value that an earlier merge has restored does not
-    /// show which entries have changed its key. So on the leader's side, each effect that such a
-    /// value includes is represented by a unit without commands.
+    /// Returns the entry's replicated commands, split into atomic units.
+    ///
+    /// An earlier merge may have replaced changes to a key with the key's complete value. That
+    /// value does not show which entries have changed the key. So on the leader's side, the value
+    /// is left out, and each replaced change is returned as a unit without commands.
     pub(super) fn units(
         &self,
         format: &dyn EffectFormat,
@@ -121,7 +124,7 @@ impl Batch {
     }
 }
 
-/// What has caused an effect.
+/// What has caused an effect (a replicated command) on one side of the partition.
 #[derive(Debug, Clone)]
 pub(super) enum Cause {
     /// A request that only this side has executed, an expiry, or an eviction.
@@ -148,19 +151,22 @@ pub(super) struct Candidates {
     pub has_own: bool,
 }
 
-/// One atomic unit of effects on either side, with what the merge knows about it.
+/// One atomic group of replicated commands on one side of the partition, with what is known about
+/// its cause.
 #[derive(Debug)]
 pub(super) struct Effect {
-    /// The index of this effect in its branch, and the index of its batch.
+    /// The index of this effect among its side's effects, and the index of its entry.
     pub place: usize,
     pub batch: usize,
     pub unit: Unit,
     /// The keys that it changes, without the keys that it only reads.
     pub written: Vec<Bytes>,
     pub cause: Cause,
-    /// The index of the equal effect that the other side got from executing the same request.
+    /// The index of this effect's *twin*: the equal effect that the other side got by executing the
+    /// same request.
     pub twin: Option<usize>,
-    /// An earlier merge has already given this effect to the other side.
+    /// Whether an earlier merge of the two sides' logs has already given this effect to the other
+    /// side.
     pub is_merged: bool,
 }
 
@@ -177,7 +183,8 @@ pub(super) struct Branch {
 }
 
 impl Branch {
-    /// `shared` has the requests that both sides have executed.
+    /// Splits one side's entries into effects, and finds the cause of each. `shared` has the
+    /// requests that both sides have executed.
     pub(super) fn new<T>(
         format: &dyn EffectFormat,
         side: Side,
@@ -209,8 +216,9 @@ impl Branch {
     }
 }
 
-/// Finds the request behind each effect. A store reports effects in the order of their requests. So
-/// if some keys have as many requests as effects, the two lists match one to one.
+/// Finds the request that has caused each effect (replicated command) of an entry. A store reports
+/// effects in the order of their requests. So if a set of keys has as many requests as effects, the
+/// two lists match one to one.
 fn find_causes(batch: &Batch, effects: &mut [Effect], is_shared: impl Fn(&Execution) -> bool) {
     let mut naming = BTreeMap::<_, Vec<_>>::new();
     for execution in &batch.executions {
@@ -221,7 +229,8 @@ fn find_causes(batch: &Batch, effects: &mut [Effect], is_shared: impl Fn(&Execut
     let mut by_keys = BTreeMap::<BTreeSet<_>, Vec<_>>::new();
     for effect in effects {
         let keys = effect.unit.keys.iter().filter(|_| batch.writes.is_some());
-        // A script may also change keys that no request declares.
+        // Compare only the keys that a request declares, because a script may also change other
+        // keys.
         let named = keys
             .map(|it| KeyHash::of(it))
             .filter(|it| naming.contains_key(it));

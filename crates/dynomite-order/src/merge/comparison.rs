@@ -1,4 +1,5 @@
-//! Finds what the two sides have in common: the entries of earlier merges, and the requests that both have executed.
+//! Compares the logs of the two sides after a partition. It finds the entries that earlier merges
+//! have already replayed, and the requests that both sides have executed.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -9,48 +10,53 @@ use super::branch::{Batch, Branch, Cause, Effect, Execution, Side};
 use crate::log::{Entry, RequestId, answers_in};
 use crate::store::{EffectFormat, Unit};
 
-/// A request that both sides have executed.
+/// Describes a request that both sides of a partition have executed. One side is the leader's, and
+/// the other is that of the replica that now joins the leader.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Shared {
-    /// The index of the joining replica's batch that has the request.
+    /// The index of the joining replica's entry that has the request.
     pub batch: usize,
     /// Whether the client got its answer from the joining replica's side.
     pub is_told_there: bool,
-    /// The client still waits, and will get the answer of whichever execution the merge keeps.
+    /// Whether the client still waits. It will then get the answer of whichever execution is kept.
     pub is_unanswered: bool,
-    /// False only if the client is known to have got its answer from the leader's side.
+    /// Whether the request must keep its place in the joining replica's sequence of writes. False
+    /// only if the client is known to have got its answer from the leader's side.
     pub keeps_their_order: bool,
     pub answers_differ: bool,
 }
 
 #[derive(Debug)]
 pub(super) struct Comparison {
-    /// The leader's side. It has only the batches with shared requests.
+    /// The leader's side. It has only the entries with requests that both sides have executed.
     pub ours: Branch,
     pub theirs: Branch,
     pub shared: BTreeMap<RequestId, Shared>,
-    /// The keys that the leader's side has changed independently of the other side, as far as they
-    /// matter to the merge.
+    /// The keys that the leader's side has changed independently of the other side. Only keys that
+    /// occur in `ours` or `theirs` are listed.
     pub changed: BTreeSet<Bytes>,
     /// The keys that an earlier merge has already set to the joining replica's values.
     pub replaced: BTreeSet<Bytes>,
 }
 
-/// What the leader knows for a merge, in addition to its log.
+/// What the leader knows, besides its log, when it merges a joining replica's writes after a
+/// partition.
 pub(crate) struct Hints {
-    /// The requests that waited for an answer when their replica joined, with their retries.
+    /// The requests that were still unanswered when their replica joined the leader, each with its
+    /// retry count.
     pub unanswered: BTreeMap<RequestId, u64>,
     /// The unanswered requests whose replica is still joining. That replica will answer them from
     /// the merged log.
     pub still_waiting: BTreeSet<RequestId>,
-    /// The answer that a merge gives a request whose outcome it does not know.
+    /// The error reply for a request whose outcome is unknown after the merge.
     pub unknown: Bytes,
     pub finds_shared_requests: bool,
 }
 
 impl Hints {
-    /// Whether the request was still waiting after this execution, so that no client has its answer.
+    /// Whether the request was retried after this execution, which means that no client got this
+    /// execution's answer.
     pub(super) fn is_unanswered(&self, execution: &Execution) -> bool {
         self.unanswered.get(&execution.request) > Some(&execution.retries)
     }
@@ -65,7 +71,8 @@ impl Comparison {
     ) -> Self {
         let entries = suffix.entries.iter();
         let mut theirs: Vec<_> = entries.map(|(it, told)| Batch::of(it, *told)).collect();
-        // A side has two executions of a request if an earlier merge has replaced the first result.
+        // Collect all executions of each request. One side can have two, if an earlier merge has
+        // replaced the first result.
         let (mut sources, mut executed) = (BTreeMap::new(), BTreeSet::new());
         for (at, batch) in theirs.iter().enumerate() {
             sources.insert(batch.source.entry, at);
@@ -77,7 +84,8 @@ impl Comparison {
             (BTreeSet::new(), BTreeSet::new(), BTreeMap::new());
         let (mut with_shared, mut own, mut untraced) = (Vec::new(), Vec::new(), Vec::new());
         let mut plain = Vec::new();
-        // The repair entry for a rejected effect repeats existing values, and changes nothing.
+        // Skip the entries that repair a follower after a rejected command, because they only
+        // repeat existing values.
         let is_restatement = |it: &Entry| it.repairs().is_some_and(|it| it.after < it.last);
         for entry in ours.filter(|it| !is_restatement(it)) {
             if !sources.contains_key(&entry.id) && is_plain(entry, &last_ids, hints) {
@@ -100,8 +108,8 @@ impl Comparison {
                     && hints.finds_shared_requests
                 {
                     let mut both = compare(execution, &theirs[at], (at, place), hints);
-                    // The answers do not differ if an earlier merge has already replaced their
-                    // side's result by ours.
+                    // Do not count the answers as different if an earlier merge has already
+                    // replaced the joining side's result with the leader's.
                     both.answers_differ &= all.clone().next_back().is_some_and(|it| it.1 == at);
                     shared.insert(request, both);
                     has_shared = true;
@@ -129,8 +137,9 @@ impl Comparison {
         both
     }
 
-    /// Finds the joining replica's effects among the `units` that earlier merges have replayed, by
-    /// comparing bytes. Returns the units without a match.
+    /// Marks the joining replica's changes that the leader has already replayed in an earlier
+    /// merge. `units` are the replayed commands, whose source is unknown, so they are compared by
+    /// their bytes. Returns the units without a match.
     fn match_untraced(&mut self, units: impl Iterator<Item = Unit>) -> Vec<Unit> {
         let mut units = units.peekable();
         let mut by_key = BTreeMap::<_, VecDeque<_>>::new();
@@ -142,7 +151,8 @@ impl Comparison {
         }
         let is_theirs = |unit: &Unit, by_key: &mut BTreeMap<_, VecDeque<&mut Effect>>| {
             let effects = by_key.get_mut(&unit.keys.first().cloned())?;
-            // The first effects may be those of shared requests, which that merge has left out.
+            // Skip over the changes of requests that both sides have executed, because the earlier
+            // merge has left them out.
             let is_met = |it: &&mut Effect| {
                 it.unit.commands == unit.commands || matches!(it.cause, Cause::Own)
             };
@@ -157,8 +167,8 @@ impl Comparison {
             .collect()
     }
 
-    /// Pairs the equal effects that shared requests had on both sides. That also resolves the
-    /// causes that were unclear.
+    /// Pairs up the equal effects (replicated commands) that the same request had on both sides of
+    /// the partition. Pairing also identifies the request of an effect whose cause was unclear.
     fn pair_twins(&mut self) {
         let is_open = |it: &&mut Effect| !matches!(it.cause, Cause::Own);
         let mut paired = BTreeSet::new();
@@ -177,8 +187,8 @@ impl Comparison {
         for effect in &mut self.ours.effects {
             settle(effect, &paired, Cause::Own);
         }
-        // Entries of release 0.5 do not list their requests' keys. For them, a request's effect is
-        // taken to be the first effect with the same keys.
+        // For entries of release 0.5, pair each remaining effect with the first effect that has the
+        // same keys. Those entries do not list their requests' keys, so nothing better is known.
         let Branch { batches, effects } = &mut self.theirs;
         let mut by_keys = BTreeMap::<_, VecDeque<_>>::new();
         for effect in effects.iter_mut().filter(is_open) {
@@ -206,13 +216,15 @@ impl Comparison {
         }
     }
 
-    /// Fills `changed`. `own` has the units of the leader's batches without shared requests.
+    /// Fills `changed` with the keys that the leader's side has changed independently. `own` has
+    /// the commands of the leader's entries in which no request was executed by both sides.
     fn note_changes(&mut self, format: &dyn EffectFormat, own: impl Iterator<Item = Unit>) {
         let all = self.ours.effects.iter().chain(&self.theirs.effects);
         let relevant: BTreeSet<&Bytes> = all.flat_map(|it| &it.unit.keys).collect();
         let mut note = |unit: &Unit| {
             if unit.unbounded {
-                // A flush does not delete Redis functions, and may leave other databases alone.
+                // Count only the keys that the flush deletes. A flush does not delete Redis
+                // functions, and may leave other databases alone.
                 let flushed = relevant
                     .iter()
                     .filter(|it| !format.survives_flush(unit, it));
@@ -233,9 +245,9 @@ impl Comparison {
     }
 }
 
-/// Whether an entry of the leader has neither requests from the joining side nor merged writes.
-/// Most entries are plain, and this fast path matters because the leader serves no clients while it
-/// compares.
+/// Whether an entry of the leader is *plain*: it has no request that the joining replica has
+/// executed too, and no writes from an earlier merge. Most entries are plain. This fast path
+/// matters, because the leader serves no clients while it compares the logs.
 fn is_plain(entry: &Entry, last_ids: &BTreeMap<u64, u64>, hints: &Hints) -> bool {
     let is_new = |(origin, id, answer): (u64, u64, Bytes)| {
         let last = last_ids.get(&origin);
@@ -244,8 +256,9 @@ fn is_plain(entry: &Entry, last_ids: &BTreeMap<u64, u64>, hints: &Hints) -> bool
     answers_in(&entry.answers).all(is_new) && entry.source().is_none()
 }
 
-/// Handles an entry that both sides have, through an earlier merge. A key has diverged if only one
-/// side dropped its effects as a conflict.
+/// Handles an entry that both sides have, because an earlier merge has replayed it. If only one
+/// side has dropped the entry's changes to a key as a conflict, the sides differ in that key, so it
+/// is added to `changed`.
 fn note_repetition(
     ours: &mut Batch,
     theirs: &mut Batch,
@@ -258,9 +271,9 @@ fn note_repetition(
     replaced.extend(ours.source.replaced.iter().cloned());
 }
 
-/// Whether an earlier merge may have taken this batch from the joining side without recording its
-/// source entry. That happens if the leader, the replica that joined then, or the replica that
-/// joins now runs release 0.5.
+/// Whether an earlier merge may have replayed this entry from the joining side without recording
+/// the original entry's id. That happens if release 0.5 runs on the leader, on the replica that
+/// joined then, or on the replica that joins now.
 fn is_untraced_merge(
     ours: &Batch,
     suffix: &Suffix,
@@ -274,14 +287,17 @@ fn is_untraced_merge(
     })
 }
 
-/// Decides which side's answer the client got. A request is retried only while it has no answer, so
-/// that is the execution with the most retries. Release 0.5 counts no retries. In a tie an
-/// unelected leader wins, because it usually comes after the elected leader.
+/// For a request that both sides of a partition have executed, decides which side's answer the
+/// client got. A request is retried only while it has no answer, so the client got the answer of
+/// the execution with the most retries.
+///
+/// Release 0.5 counts no retries. In a tie, a leader without a majority (an unelected leader) wins,
+/// because it usually gets a request after the elected leader.
 fn compare(ours: &Execution, batch: &Batch, (at, place): (usize, usize), hints: &Hints) -> Shared {
     let theirs = &batch.executions[place];
     let waiting = hints.unanswered.get(&ours.request).copied();
-    // Another replica has already joined with this request unanswered, and has given its client the
-    // leader's answer.
+    // If another replica has already joined the leader with this request unanswered, count those
+    // retries for the leader's side. That replica has given its client the leader's answer.
     let taken = waiting.filter(|_| !hints.still_waiting.contains(&ours.request));
     let retries = ours.retries.max(taken.unwrap_or(0));
     let is_later = theirs.retries > retries
@@ -296,9 +312,9 @@ fn compare(ours: &Execution, batch: &Batch, (at, place): (usize, usize), hints: 
     }
 }
 
-/// Removes and returns the first effect in `theirs` that can come from the same request as `ours`,
-/// and sets that request as the cause of both. A request is `paired` only once, unless one side
-/// knows that it had several effects.
+/// Removes and returns the first effect (replicated command) in `theirs` that can come from the
+/// same request as `ours`. Sets that request as the cause of both, and adds it to `paired`. A
+/// request is paired only once, unless one side knows that it had several effects.
 fn take_counterpart<'a>(
     ours: &mut Effect,
     theirs: &mut VecDeque<&'a mut Effect>,
@@ -323,8 +339,9 @@ fn take_counterpart<'a>(
     Some(counterpart)
 }
 
-/// Resolves an unclear cause. The effect is shared if all candidate requests are shared. It is this
-/// side's own if each shared candidate is already paired with another effect.
+/// Decides the cause of an effect that several requests could have caused. If both sides have
+/// executed all these candidates, the cause is `Shared`. It is `Own` if each candidate that both
+/// sides have executed is already paired with another effect. In all other cases it is `otherwise`.
 fn settle(effect: &mut Effect, paired: &BTreeSet<RequestId>, otherwise: Cause) {
     if let Cause::Unclear(candidates) = &effect.cause {
         let open = candidates.shared.iter().rfind(|it| !paired.contains(it));

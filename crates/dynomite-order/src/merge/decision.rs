@@ -1,5 +1,6 @@
-//! Applies [the rule](super) to each effect of the joining replica. Here "our" means the leader's
-//! side, and "their" the joining replica's side.
+//! Decides which of a joining replica's changes (*effects*) the leader keeps after a partition, by
+//! [the merge rule](super). Here "our" means the leader's side, and "their" the joining replica's
+//! side.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,39 +15,42 @@ use crate::store::EffectFormat;
 pub(super) enum Fate {
     /// The leader's store executes the effect.
     Repeated,
-    /// The effect is not needed: the leader has it already, or keeps its own execution of the
-    /// request, or no client has seen it.
+    /// The effect is not needed. Either the leader already has it, or the leader keeps its own
+    /// execution of the request, or no client has seen the effect.
     Skipped,
-    /// The effect is included in the joining replica's values of its keys, which replace the
-    /// leader's values.
+    /// The leader copies the joining replica's values of the effect's keys, and those values
+    /// include the effect.
     Replaced,
     Lost,
 }
 
-/// Keys that are linked by atomic effects. Either all of them get the joining replica's values, or
-/// none does.
+/// A set of keys that atomic commands have used together. Either all of these keys get the joining
+/// replica's values, or none does.
 #[derive(Debug, Default)]
 pub(super) struct Group {
     pub keys: Vec<Bytes>,
-    /// The last batch of the joining replica that touches these keys.
+    /// The index of the joining replica's last entry that touches these keys.
     pub batch: usize,
 }
 
 #[derive(Debug)]
 pub(super) struct Decision {
-    /// The fate of each effect of the joining replica.
+    /// What happens to each effect of the joining replica.
     pub fates: Vec<Fate>,
     pub replaced: Vec<Group>,
-    /// How many of the joining replica's batches the merge covers. No client has an answer from the
-    /// later batches.
+    /// How many of the joining replica's entries are merged. No client has an answer from the later
+    /// entries.
     pub batches: usize,
-    /// The keys of each shared request whose client got an answer that the merge does not keep.
+    /// For each request that both sides have executed and whose client got the result that is
+    /// discarded, the request's keys.
     pub overruled: Vec<Vec<Bytes>>,
-    /// The shared requests for which the joining side's result replaces the leader's result.
+    /// The requests that both sides have executed, and for which the joining side's result replaces
+    /// the leader's result.
     pub adopted: BTreeSet<RequestId>,
 }
 
-/// The effects that a shared request had on only one of the two sides.
+/// For a request that both sides of the partition have executed, the effects that it had on only
+/// one side.
 #[derive(Default)]
 struct Difference<'a> {
     ours: Vec<&'a Effect>,
@@ -67,15 +71,16 @@ struct Decider<'a> {
     batches: usize,
 }
 
-/// `has_value` says whether the joining replica's value of a key is available.
+/// Decides which of the joining replica's writes the leader keeps. `has_value` says whether that
+/// replica's value of a key is available.
 pub(super) fn decide(
     format: &dyn EffectFormat,
     both: &Comparison,
     hints: &Hints,
     has_value: impl Fn(&Bytes) -> bool,
 ) -> Decision {
-    // Trailing writes that no client has an answer for are left to their retries, unless later
-    // writes depend on them.
+    // Merge only up to the last entry from which a client may have an answer. The later writes will
+    // be retried anyway, and no answered write depends on them.
     let mut batches = both.theirs.batches.iter();
     let last = batches.rposition(|it| may_be_told(both, hints, it));
     let mut decider = Decider {
@@ -87,15 +92,16 @@ pub(super) fn decide(
     loop {
         let decision = decider.decide(&has_value);
         match decision.replaced.iter().map(|it| it.batch).max() {
-            // The replaced values include such unanswered writes. The merge must cover them, or
-            // their retries would apply them twice.
+            // The values copied from the joining replica include later, unanswered writes. Merge
+            // the entries of those writes too, or their retries would apply them twice.
             Some(last) if last >= decider.batches => decider.batches = last + 1,
             _ => return decision,
         }
     }
 }
 
-/// Whether a client may have got an answer from this batch, at any replica on the joining side.
+/// Whether a client may have got an answer from this entry, at any replica on the joining replica's
+/// side of the partition.
 fn may_be_told(both: &Comparison, hints: &Hints, batch: &Batch) -> bool {
     let is_told = |it: &Execution| {
         let shared = both.shared.get(&it.request);
@@ -146,14 +152,15 @@ impl Decider<'_> {
         &self.both.theirs.batches[self.both.shared[request].batch]
     }
 
-    /// The differences that no earlier merge has decided.
+    /// Returns the requests that had different effects on the two sides, except those that an
+    /// earlier merge has already decided.
     fn open_differences(&self) -> impl Iterator<Item = (&RequestId, &Difference<'_>)> {
         let all = self.differences.iter();
         all.filter(|(request, _)| !self.their_batch(request).is_on_both_sides)
     }
 
-    /// Whether the leader's store must execute this effect of the joining replica, unless its keys
-    /// get replaced values.
+    /// Whether the leader's store must execute this change of the joining replica. The answer does
+    /// not apply if the leader copies the complete values of the change's keys instead.
     fn is_owed(&self, effect: &Effect) -> bool {
         let is_new = match &effect.cause {
             Cause::Shared(request) => {
@@ -170,8 +177,8 @@ impl Decider<'_> {
             && self.both.theirs.batches[effect.batch].is_at_one
     }
 
-    /// The fate of each effect of the joining replica. When an effect is lost, all keys that it
-    /// changes become conflicts.
+    /// Decides for each change of the joining replica whether the leader replays, skips or loses
+    /// it. When a change is lost, all keys that it writes are added to `conflicts`.
     fn fates(
         &self,
         conflicts: &mut BTreeSet<Bytes>,
@@ -195,8 +202,9 @@ impl Decider<'_> {
         effects.map(fate).collect()
     }
 
-    /// The indexes of the joining replica's effects that the leader's store cannot apply on top of
-    /// its own execution of a shared request.
+    /// Returns the indexes of the joining replica's changes that cannot be replayed at the leader.
+    /// They do not fit on top of the leader's own result of a request that both sides have
+    /// executed.
     fn misfits(&self) -> BTreeSet<usize> {
         let (mut differing, mut positions) = (BTreeSet::new(), BTreeMap::new());
         for effect in self.differences.values().flat_map(|it| &it.ours) {
@@ -213,8 +221,8 @@ impl Decider<'_> {
         let (mut misfits, is_physical) = (BTreeSet::new(), self.format.is_physical());
         for (at, effect) in self.both.theirs.effects.iter().enumerate() {
             if !self.is_owed(effect) {
-                // Later physical records also depend on the effects that the leader's store never
-                // gets.
+                // With raw storage records, as in Kvrocks, a change that the leader never gets
+                // makes its keys differ too. Later records of those keys depend on that change.
                 let is_missing = is_physical && !effect.has_twin() && !effect.is_merged;
                 differing.extend(effect.written.iter().filter(|_| is_missing));
             } else if effect.written.iter().any(|it| differing.contains(it)) {
@@ -228,11 +236,12 @@ impl Decider<'_> {
         misfits
     }
 
-    /// The indexes of the joining replica's effects that a replay would reorder. Each precedes a
-    /// *twin* (an effect that both sides have) on that side, but would follow it at the leader.
+    /// Returns the indexes of the joining replica's changes that a replay would reorder. Each
+    /// precedes a *twin* (a change that both sides have) at the joining replica, but would follow
+    /// that twin at the leader.
     fn overtaken(&self) -> Vec<usize> {
-        // For each key, the lowest index on the leader's side among the twins that come later on
-        // the joining side.
+        // `later` maps each key to the lowest leader-side index of the twins that follow the
+        // current change on the joining side.
         let (mut later, mut overtaken) = (BTreeMap::new(), Vec::new());
         for effect in self.both.theirs.effects.iter().rev() {
             let (keys, place) = (&effect.unit.keys, effect.twin.unwrap_or(usize::MAX));
@@ -256,8 +265,8 @@ impl Decider<'_> {
         overtaken
     }
 
-    /// The keys whose values must be copied from the joining replica, because replaying effects
-    /// would not give the values that its clients have seen.
+    /// Returns the keys whose values must be copied from the joining replica. For these keys,
+    /// replaying the replica's commands would not give the values that its clients have seen.
     fn needed_values(&self, is_unfit: impl Fn(usize) -> bool) -> Vec<Bytes> {
         let mut needed = Vec::new();
         for (request, difference) in self.open_differences() {
@@ -267,7 +276,8 @@ impl Decider<'_> {
             }
         }
         for (at, effect) in self.both.theirs.effects.iter().enumerate() {
-            // The earlier merge may have been interrupted before the entry with the value.
+            // Copy a key again if an earlier merge has meant to copy it, because that merge may
+            // have been interrupted before it logged the value.
             let was_replaced = effect
                 .written
                 .iter()
@@ -281,8 +291,8 @@ impl Decider<'_> {
         needed
     }
 
-    /// The keys with results that the leader's side has answered at quorum. The joining replica's
-    /// values must not replace them.
+    /// Returns the keys whose results on the leader's side were answered at a quorum level. The
+    /// joining replica's values must not replace those results.
     fn results_at_quorum(&self) -> BTreeSet<&Bytes> {
         let all = self.differences.iter();
         let at_quorum = all.filter(|(request, _)| !self.their_batch(request).is_at_one);
@@ -290,8 +300,8 @@ impl Decider<'_> {
         effects.flat_map(|it| &it.written).collect()
     }
 
-    /// The groups of the `needed` keys. A conflicting key that an effect only reads does not join
-    /// that effect's group.
+    /// Extends each `needed` key to a group: all keys that are linked to it by atomic commands, and
+    /// so must be copied together. A conflicting key that a command only reads is not added.
     fn groups(&self, needed: Vec<Bytes>, conflicts: &BTreeSet<Bytes>) -> Vec<Group> {
         if needed.is_empty() {
             return Vec::new();
@@ -335,7 +345,9 @@ impl Decider<'_> {
         needed.into_iter().filter_map(group_of).collect()
     }
 
-    /// Returns [`Decision::adopted`] and [`Decision::overruled`].
+    /// For the requests that both sides have executed, finds those that get the joining replica's
+    /// result, and those whose client got a result that is discarded. Returns [`Decision::adopted`]
+    /// and [`Decision::overruled`].
     fn results(&self, replaced: &BTreeSet<&Bytes>) -> (BTreeSet<RequestId>, Vec<Vec<Bytes>>) {
         let (mut adopted, mut overruled) = (BTreeSet::new(), Vec::new());
         for (request, difference) in self.open_differences() {
@@ -348,8 +360,8 @@ impl Decider<'_> {
                 overruled.push(keys);
             }
         }
-        // The joining side's effect of a request may be unclear. It is replayed if the request had
-        // no effect at the leader.
+        // Also adopt the joining side's result of an answered request that changed nothing at the
+        // leader. The request's change is replayed even if it could not be traced to that request.
         let causes = self.both.ours.effects.iter().map(|it| &it.cause);
         let with_effects: BTreeSet<_> = causes.filter_map(Cause::request).collect();
         let told_there = self.both.shared.iter().filter(|it| it.1.is_told_there);

@@ -1,5 +1,6 @@
-//! Merges the `DC_ONE` writes in a replica's uncommitted suffix into its leader's log, as after a
-//! partition.
+//! Merges a replica's uncommitted `DC_ONE` writes into the leader's log when the replica joins that
+//! leader, for example after a partition. The replica's entries that the leader does not have are
+//! its *uncommitted suffix*.
 //!
 //! # The rule
 //!
@@ -48,12 +49,13 @@ use crate::log::{
 use crate::message::Join;
 use crate::store::{EffectFormat, Unit};
 
-/// The most request ids in a `Join` to a leader of release 0.5. They identify requests that this
-/// leader may have executed too.
+/// The most request ids that a replica lists when it joins a leader of release 0.5. They identify
+/// requests that this leader may have executed too.
 const REQUESTS_IN_FLIGHT: usize = 4096;
 
-/// Puts this replica's uncommitted suffix into a `Join`. A leader of release 0.5 accepts only the
-/// acknowledged effects, not complete entries.
+/// Adds the entries that the leader does not have (the uncommitted suffix) to this replica's `Join`
+/// request. A leader of release 0.5 accepts only the commands of the acknowledged writes, not
+/// complete entries.
 pub(crate) fn offer(join: &mut Join, log: &Log, takes_entries: bool) {
     let common = join.common.number;
     if takes_entries {
@@ -73,15 +75,17 @@ pub(crate) fn offer(join: &mut Join, log: &Log, takes_entries: bool) {
     join.executed = requests.take(REQUESTS_IN_FLIGHT).collect();
 }
 
-/// The uncommitted suffix that a joining replica has sent.
+/// The entries that a joining replica has and the leader does not (the uncommitted suffix), as the
+/// leader holds them for the merge.
 #[derive(Debug, Clone)]
 pub(crate) struct Suffix {
-    /// Each entry, and whether the replica knows it to be acknowledged.
+    /// Each entry, and whether the replica knows that a client got an answer from it.
     entries: Vec<(Entry, bool)>,
-    /// False for a replica of release 0.5. All its effects and requests are then in one synthetic
-    /// entry, and it sends no values.
+    /// Whether the replica has sent complete entries. A replica of release 0.5 does not. All its
+    /// commands and requests are then in one synthetic entry, and it sends no key values.
     has_entries: bool,
-    /// For each key that the replica was asked for, the commands that restore its value, if it has sent them.
+    /// For each key whose value the leader has requested, the commands that restore the value.
+    /// Empty until the replica has sent them.
     values: BTreeMap<Bytes, Vec<Unit>>,
 }
 
@@ -135,7 +139,7 @@ impl Suffix {
     }
 }
 
-/// What a leader does next with a suffix.
+/// What a leader does next to merge a joining replica's uncommitted writes.
 #[derive(Debug)]
 pub(crate) enum Step {
     /// The leader asks the replica for the values of these keys.
@@ -145,15 +149,15 @@ pub(crate) enum Step {
 
 #[derive(Debug, Default)]
 pub(crate) struct Merge {
-    /// The batches for the store: the commands to execute, and the other parts of the resulting
-    /// entry.
+    /// For each entry to replay, the commands that the leader's store must execute, and the
+    /// metadata of the resulting entry.
     pub batches: Vec<(Vec<Unit>, Repetition)>,
     pub lost_keys: u64,
     pub lost_writes: u64,
 }
 
-/// The new entry that replays an entry of the suffix, without its effects, which the store still
-/// has to produce.
+/// The answers and metadata of a new entry that replays one of the joining replica's entries. The
+/// commands are added once the leader's store has executed them.
 #[derive(Debug, Clone)]
 pub(crate) struct Repetition {
     /// The answer to each request, so that a retry is not executed again. `None` if the original
@@ -172,7 +176,8 @@ impl Repetition {
         self.answers.iter_mut().for_each(|it| it.1 = None);
     }
 
-    /// Returns the entry, and the number of its writes.
+    /// Builds the log entry from the commands that the store has reported. Returns the entry, and
+    /// the number of its writes.
     pub(crate) fn into_entry(self, effects: Bytes, unknown: &Bytes) -> (Entry, u64) {
         let mut answers = BytesMut::new();
         for ((origin, id), answer) in &self.answers {
@@ -199,8 +204,9 @@ impl Repetition {
     }
 }
 
-/// Computes the next step of a merge. `ours` are the leader's entries after the last common entry.
-/// They must include all effects of the leader's store.
+/// Computes the next step in merging a joining replica's writes into the leader's log. `ours` are
+/// the leader's entries after the last entry that both logs have. They must include every change
+/// that the leader's store has made.
 pub(crate) fn next_step<'a>(
     format: &dyn EffectFormat,
     ours: impl Iterator<Item = &'a Entry>,
@@ -208,7 +214,8 @@ pub(crate) fn next_step<'a>(
     hints: &Hints,
 ) -> Step {
     let both = Comparison::new(format, ours, suffix, hints);
-    // With physical effects, the joining replica's records of a key serve as its value.
+    // If the log holds raw storage records, as with Kvrocks, no values need to be requested. The
+    // joining replica's records of a key serve as its value.
     let effects = both.theirs.effects.iter().filter(|_| format.is_physical());
     let recorded: BTreeSet<_> = effects.flat_map(|it| &it.written).collect();
     let has_value = |key: &Bytes| {
@@ -218,7 +225,8 @@ pub(crate) fn next_step<'a>(
         suffix.has_entries && suffix.values.get(key).is_none_or(|it| !it.is_empty())
     };
     let decision = decision::decide(format, &both, hints, has_value);
-    // Another replica's merge may have added keys since the leader last asked for values.
+    // Ask for any values that are still missing. Merging another replica may have made more keys
+    // necessary since the leader last asked.
     let keys = decision.replaced.iter().flat_map(|it| &it.keys);
     let is_missing = |key: &&Bytes| !format.is_physical() && !suffix.values.contains_key(*key);
     let missing: Vec<_> = keys.filter(is_missing).cloned().collect();
@@ -275,8 +283,8 @@ fn carry_out(
         has_effects.extend(replaced.iter().cloned());
         let restored = restored.remove(&at).unwrap_or_default();
         units.extend(restored.iter().filter_map(|it| values.remove(it)).flatten());
-        // A key may also be restored only to undo the leader's execution of a request, with no
-        // effect from the joining side.
+        // Also list a copied key as replaced if the joining side has not changed it. Such a key is
+        // copied only to undo the leader's own execution of a request.
         let undoes = restored.iter().filter(|it| !has_effects.contains(*it));
         replaced.extend(undoes.cloned());
         let is_needed = batch.is_at_one || !units.is_empty() || !replaced.is_empty();

@@ -1,17 +1,19 @@
-//! Tests of the merge rule, on logs in a text notation.
+//! Tests which writes survive when a leader merges a joining replica's log after a partition. The
+//! logs are written in a text notation.
 //!
-//! `/` separates entries, and `,` separates the items of an entry. `7: ADD k 5` is request 7 with
-//! its effect, which is also its answer, and `7': ..` is a retry. `7: - k` is a request without an
-//! effect, and an effect without a request is an expiry. An entry with `!` lists no keys, like a
-//! quorum entry or an entry of release 0.5. In an effect, `k` is a key that it changes, and `<k` is
-//! a key that it reads.
+//! * `/` separates entries, and `,` separates the items of an entry.
+//! * `7: ADD k 5` is request 7 with its *effect* (replicated command), which is also its answer.
+//! * `7': ..` is a retry, and `7: - k` is a request without an effect.
+//! * An effect without a request is an expiry.
+//! * An entry with `!` lists no keys, like a quorum entry or an entry of release 0.5.
+//! * In an effect, `k` is a key that it changes, and `<k` is a key that it reads.
 
 use super::*;
 use crate::interface::Attempt;
 
 const UNKNOWN: Bytes = Bytes::from_static(b"?");
 
-/// An effect format with one unit on each line.
+/// A text format for the effects in these tests. Each line is one atomic unit.
 struct Lines {
     is_physical: bool,
 }
@@ -115,8 +117,8 @@ fn offer_of(theirs: Vec<Entry>, takes_entries: bool) -> Join {
     let mut log = Log::default();
     for mut entry in theirs {
         entry.id.number = log.last() + 1;
-        // Only a replica of release 0.5 needs its entries marked as acknowledged, because it sends
-        // no other entries.
+        // Mark the entries as acknowledged only for a replica of release 0.5, because such a
+        // replica sends only acknowledged entries.
         let is_told = !takes_entries;
         log.append(std::time::Duration::ZERO, entry);
         log.acknowledge(log.last(), is_told.into());
@@ -138,7 +140,8 @@ fn hints_of(join: &Join) -> Hints {
     }
 }
 
-/// Appends the merge to `ours`. Returns its effects, and the number of lost writes.
+/// Merges the joining replica's entries into the leader's log `ours`. Returns the commands that the
+/// merge has added, and the number of lost writes.
 fn merge_into(
     format: &Lines,
     ours: &mut Vec<Entry>,
@@ -166,8 +169,9 @@ fn merge_into(
     (shown.join(", "), merge.lost_writes)
 }
 
-/// Each case has the leader's entries, the joining replica's entries, the expected effects of the
-/// merge, and the number of lost writes.
+/// Checks the result of a merge after a partition. Each case has the leader's entries, the joining
+/// replica's entries, the commands that the merge should add, and the expected number of lost
+/// writes.
 fn check(format: &Lines, has_entries: bool, gives_values: bool, cases: &[(&str, &str, &str, u64)]) {
     for &(ours, theirs, effects, lost) in cases {
         let join = offer_of(entries(theirs, 0), has_entries);
@@ -195,7 +199,7 @@ fn a_conflict_costs_its_key_and_the_keys_that_are_written_with_it() {
         ("1: COPY <a b", "2: SET a", "SET a", 0),
         ("1: SET b", "2: COPY <a b / 3: SET a", "SET a", 1),
         ("1: SET a", "2: COPY <a b / 3: INC b", "VALUE b", 0),
-        // A quorum write in an uncommitted suffix was never answered, so it is not merged.
+        // A quorum write that never committed was never answered, so it is not merged.
         ("", "!2: SET a / 3: SET b / !4: SET c", "SET b", 0),
     ];
     check(&COMMANDS, true, true, &cases);
@@ -214,7 +218,8 @@ fn a_shared_request_takes_effect_once_with_the_result_that_was_told() {
         ),
         ("1: - a", "1': SET a / 2: INC a", "SET a, INC a", 0),
         ("1: SET a", "1': - a", "VALUE a", 0),
-        // Equal effects have come in another order.
+        // Both sides have made the same changes in a different order, so the leader copies the
+        // value.
         ("1: SET a 1", "2: SET a 2, 1': SET a 1", "VALUE a", 0),
         (
             "1: PUSH a 1, 2: PUSH a 2",
@@ -222,12 +227,13 @@ fn a_shared_request_takes_effect_once_with_the_result_that_was_told() {
             "VALUE a",
             0,
         ),
-        // The joining side is the side of the deposed leader.
+        // In these cases the leader has the retry, and the joining replica is on the deposed
+        // leader's side.
         ("1': ADD a 6", "1: ADD a 5 / 2: ADD a 7", "ADD a 7", 0),
         ("1': - a", "1: SET a, 2: SET b", "SET b", 0),
         ("1': INC a", "2: INC a, 1: INC a, 3: - a", "INC a", 0),
         ("!1: SET a 6", "!1: SET a 5 / 2: INC a", "INC a", 0),
-        // Other clients' requests are in the same batch.
+        // In these cases the retried request shares its entry with other clients' requests.
         (
             "3: SET b, 1: ADD a 9",
             "1': ADD a 5 / 2: SET b",

@@ -1,5 +1,5 @@
-//! The wire format of each message. It must stay compatible across releases, so fields are only
-//! added at the end.
+//! Defines the wire format of each message. The format must stay compatible across releases, so
+//! fields are only added at the end.
 
 use bytes::Bytes;
 use dynomite_protocol::dnode::ExecutionHints;
@@ -32,7 +32,8 @@ macro_rules! letters {
     ($($letter:literal $kind:ident($($field:ident),*))*) => {
         impl Message {
             /// Encodes the message. A message of the consensus begins with one of the letters
-            /// `bcdefjqvwBEFGHLNOPRS`. The extension and the host may use other letters.
+            /// `bcdefjqvwBEFGHLNOPRS`. Local writes and the engine may use other letters for their
+            /// own messages.
             pub fn write<'a, W: Sink>(&self, to: &'a mut W) -> &'a mut W {
                 match &self.0 {
                     $(Body::$kind($($field),*) => to.letter($letter)$(.field($field))*,)*
@@ -87,7 +88,8 @@ letters! {
     b'L' Lacks(after)
 }
 
-/// On the wire, the states of a peer are flags, in the order in which releases have added them.
+/// Encodes a heartbeat. The peer's state is sent as separate flags, in the order in which releases
+/// have added them.
 impl Field for Status {
     fn put(&self, to: &mut impl Sink) {
         let (state, store, volume) = (&self.state, &self.state.store, &self.state.volume);
@@ -182,7 +184,8 @@ impl Operation {
         let to = operations
             .iter()
             .fold(to, |to, it| to.field(&it.repeatable));
-        // Missing flags count as false, so a list mostly ends here.
+        // Write each remaining field only as far as needed, because a reader uses the default for
+        // missing values. So most lists end here.
         let flagged = |is_set: fn(&Self) -> bool| {
             operations
                 .iter()
@@ -263,7 +266,8 @@ mod tests {
         join(vec![(3, 4)]).write(&mut out);
         let read = |end| Message::read(out[0], &mut Bytes::copy_from_slice(&out[1..end]));
         assert_eq!(read(out.len()), Ok(Some(join(vec![(3, 4)]))));
-        // A message from an older release ends before the four lists and the option.
+        // Cut off the last five fields (four lists and an option), to imitate a message from an
+        // older release.
         assert_eq!(read(out.len() - 49), Ok(Some(join(Vec::new()))));
     }
 

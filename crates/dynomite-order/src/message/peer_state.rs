@@ -1,5 +1,5 @@
-//! The state that a replica reports in each heartbeat. Elections are decided from these states
-//! alone.
+//! Defines the state that a replica reports in each heartbeat. Elections are decided from these
+//! states alone.
 
 use dynomite_protocol::order::Term;
 
@@ -18,11 +18,12 @@ pub(crate) struct PeerState {
     pub majority: Majority,
     /// The replica remembers all its votes and has all entries that it has confirmed, so it counts for a majority.
     pub admitted: bool,
-    /// The replica began the order with its own data, and not with a copy. A replica with a copy
-    /// may have forgotten its vote in the first election.
+    /// Whether the replica had its own data when leader-based replication was switched on, and not
+    /// a copy of another replica. A replica with a copy may have forgotten its vote in the first
+    /// election.
     pub has_own_data: bool,
-    /// The replica's store is being copied, or its host has pinned the leader. A change of leader
-    /// would interrupt that work.
+    /// Set while the leader should not change, because that would interrupt work. Either the
+    /// replica's store is being copied, or its engine has pinned the leader.
     pub keeps_leader: bool,
     /// Among equally suitable replicas, the replica with the lowest number leads. See
     /// [`PeerState::store_rank`].
@@ -30,8 +31,8 @@ pub(crate) struct PeerState {
     /// The replica to which this one has just transferred leadership, as with Raft's `TimeoutNow`;
     /// otherwise [`NodeId::NONE`].
     pub successor: NodeId,
-    /// A follower with the older entries that the leader [needs](crate::rules::merging) to merge
-    /// this replica's writes; otherwise [`NodeId::NONE`].
+    /// A follower that has the older entries that the leader [needs](crate::rules::merging) to
+    /// merge this replica's uncommitted writes. [`NodeId::NONE`] if there is no such follower.
     pub lender: NodeId,
     pub store: StoreState,
     pub volume: VolumeState,
@@ -39,7 +40,7 @@ pub(crate) struct PeerState {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Availability {
-    /// The node is on standby, or its store is lost, so it surely executes no client's write.
+    /// The node is not serving, or its store is lost, so it surely executes no client's write.
     Away,
     /// The node serves, but has no usable log yet, or is too far behind its leader.
     #[default]
@@ -60,7 +61,8 @@ impl Availability {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PeerRole {
-    /// The term may be an unelected term.
+    /// The replica leads in this term. It may lead without having been elected, if it has no
+    /// majority.
     Leader(Term),
     Follower(Term),
     /// The replica has no leader in its own datacenter. It waits for a leader, or reads the log of
@@ -83,15 +85,17 @@ impl Default for PeerRole {
     }
 }
 
-/// What the promised term means.
+/// Says what a replica's promised term (Raft's `currentTerm` and `votedFor`) means: a vote, a
+/// candidacy, or a final state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Voting {
-    /// The promise is a vote for the candidate that the term names.
+    /// The replica votes for the candidate whose id is part of the promised term.
     #[default]
     Voter,
     /// The replica asks for votes in that term: Raft's `RequestVote`.
     Candidate,
-    /// The promise is final. The replica has no volume, and will never vote or confirm again.
+    /// The replica is shutting down without a volume, and will never vote or confirm an entry
+    /// again.
     ShutDown,
 }
 
@@ -135,7 +139,8 @@ impl Majority {
     }
 }
 
-/// Independent observations of a replica's store. They decide who should lead, never what commits.
+/// What a replica observes about its store's health. The flags are independent. They decide which
+/// replica should lead, but never what commits.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent observations")]
 pub(crate) struct StoreState {
@@ -143,8 +148,8 @@ pub(crate) struct StoreState {
     pub fit: bool,
     /// The store works on a slow or large request.
     pub busy: bool,
-    /// The store has failed with requests in flight. The heavy requests among them must not be
-    /// retried, because one of them may have caused the failure.
+    /// The store has failed with requests in flight. The slow or large requests among them must not
+    /// be retried, because one of them may have caused the failure.
     pub overrun: bool,
     /// The store has been unresponsive for a request timeout, so the replica confirms nothing.
     pub hangs: bool,
@@ -152,25 +157,28 @@ pub(crate) struct StoreState {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct VolumeState {
-    /// The serial (version number) of the saved hard state; 0 if there is none.
+    /// The serial (version number) of the Raft state that is saved on the volume (the hard state).
+    /// 0 if there is none.
     pub serial: u64,
     /// A hard state is being saved, so a vote may follow.
     pub saving: bool,
-    /// The replica answers a [`Fetch`](super::Body::Fetch).
+    /// Whether the replica keeps committed entries on its volume (a backlog), and so answers a
+    /// [`Fetch`](super::Body::Fetch).
     pub has_backlog: bool,
-    /// The replica has no log yet, but may resume from files that belong to this history.
+    /// Set while the replica has no log yet, but may restart from its store's files. Holds the
+    /// cluster id (`history`) of those files.
     pub files_of: Option<u64>,
     pub is_nearly_full: bool,
 }
 
 impl PeerState {
-    /// The bit of the preference that is set when a rack should have no leaders.
+    /// The bit of `preference` that is set when the replica's rack should have no leaders.
     pub(crate) const YIELDS: u64 = 1 << 17;
-    /// The bit of the preference that makes a slow replica the last choice. Engines of older
-    /// releases honour it too.
+    /// The bit of `preference` that makes a slow replica the last choice as leader. Engines of
+    /// older releases honour it too.
     pub(crate) const SLOW: u64 = 1 << 18;
-    /// How many bits of the preference lie below the store's rank. Engines of older releases read
-    /// only the upper 32 bits, which hold the store's version.
+    /// How many bits of `preference` lie below the rank of the store's version. Engines of older
+    /// releases read only the upper 32 bits, which hold the store's version.
     pub(crate) const BELOW_RANK: u32 = 24;
 
     pub(crate) fn is_away(&self) -> bool {
@@ -227,9 +235,9 @@ impl PeerState {
         self.is_active() && self.store.fit && self.admitted
     }
 
-    /// The rank of the replica's store version, which is the upper part of the preference. An
-    /// engine that reports no rank seems to have the oldest store. That is correct during a roll
-    /// that replaces engine and store together.
+    /// Returns the rank of the replica's store version, which is the upper part of `preference`. An
+    /// engine that reports no rank seems to have the oldest store. That is correct during a rolling
+    /// upgrade that replaces engine and store together.
     pub(crate) fn store_rank(&self) -> u64 {
         self.preference >> Self::BELOW_RANK
     }

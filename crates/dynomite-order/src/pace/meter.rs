@@ -5,10 +5,11 @@ use std::time::Duration;
 use crate::interface::{CpuUsage, Delays};
 use crate::limits::{LARGE_BYTES, SLOWNESS_THRESHOLD, TICK};
 
-/// The minimum time that one reading covers. It is not counted in ticks, because a slow engine gets
-/// fewer ticks.
+/// The minimum time that one measurement of the delays covers. It is not counted in ticks, because
+/// a slow engine gets fewer ticks.
 const READING_INTERVAL: Duration = Duration::from_secs(1);
-/// A host may delay a tick by up to this time, to combine it with another wake-up.
+/// The engine may delay a tick on purpose by up to this time, to combine it with another wake-up.
+/// That does not count as slowness.
 const TICK_MARGIN: Duration = Duration::from_millis(10);
 /// Ticks that are late by less than this are normal jitter on a busy machine.
 const LATE_TICK_THRESHOLD: Duration = Duration::from_millis(25);
@@ -19,14 +20,15 @@ const LOADED_STORE: u32 = 12;
 /// A store that delays its clients while it uses less CPU than this percentage is starved, however
 /// heavy its work seems.
 const STARVED_STORE: u32 = 7;
-/// Below `LOADED_ENGINE`, each percent of CPU that the engine uses excuses this much of any delay.
+/// While the engine uses less CPU than `LOADED_ENGINE`, each percent that it uses counts as
+/// explaining this much of a delay.
 const DELAY_PER_PERCENT: Duration = Duration::from_millis(1);
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Reading {
     pub delays: Delays,
-    /// The part of the delays that the load does not explain. The next leader would get the same
-    /// load, and so the rest of the delays.
+    /// The part of the delays that the load does not explain. Only this part would go away with
+    /// another leader, because that leader would get the same load.
     pub unexplained: Delays,
 }
 
@@ -36,8 +38,8 @@ struct Period {
     ticks: u32,
     has_heavy_work: bool,
     sent_bytes: usize,
-    /// A *silence* is a wait for the store's reply. These are the sums of all silences, of their
-    /// squares in seconds, and of those of at least `SLOWNESS_THRESHOLD`.
+    /// Statistics of the waits for the store's replies (*silences*): their sum, the sum of their
+    /// squares in seconds, and the sum of the waits of at least `SLOWNESS_THRESHOLD`.
     silence: Duration,
     squares: f64,
     notable_silence: Duration,
@@ -56,7 +58,7 @@ impl Period {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Meter {
     period: Period,
-    /// The reply from the store that is outstanding, and since when.
+    /// The id of the store's reply that is outstanding, and since when.
     awaited: Option<(u64, Duration)>,
     processor_use: CpuUsage,
 }
@@ -70,7 +72,8 @@ impl Meter {
         self.period.sent_bytes = self.period.sent_bytes.saturating_add(bytes);
     }
 
-    /// See [`Store::awaited_answer`](crate::Store::awaited_answer).
+    /// Measures how long the store takes to reply. `awaited` identifies the outstanding reply, as
+    /// [`Store::awaited_answer`](crate::Store::awaited_answer) returns it.
     pub(crate) fn watch_store(&mut self, now: Duration, awaited: Option<u64>) {
         if let Some((_, since)) = self.awaited.take_if(|(it, _)| Some(*it) != awaited) {
             self.period.note_silence(now.saturating_sub(since));
@@ -78,7 +81,8 @@ impl Meter {
         self.awaited = self.awaited.or(awaited.map(|it| (it, now)));
     }
 
-    /// Returns a reading about once a second.
+    /// Counts a tick. About once a second, returns the delays that were measured since the last
+    /// result.
     pub(crate) fn tick(
         &mut self,
         now: Duration,
@@ -92,15 +96,16 @@ impl Meter {
         if length < READING_INTERVAL {
             return None;
         }
-        // A starved store may take many periods for one answer.
+        // Count the wait so far, because a store that is starved of CPU may take many measuring
+        // periods for one answer.
         if is_starved
             && period.has_heavy_work
             && let Some((_, since)) = &mut self.awaited
         {
             period.note_silence(now.saturating_sub(std::mem::replace(since, now)));
         }
-        // A throttled store gives many quick answers between two stalls, so the average weights
-        // each wait by its length.
+        // Weight each wait by its length. A throttled store gives many quick answers between two
+        // stalls, which would hide the stalls in a plain average.
         let silence = period.squares / period.silence.as_secs_f64();
         let delays = Delays {
             engine: (length / period.ticks).saturating_sub(TICK + TICK_MARGIN),
@@ -136,7 +141,7 @@ impl Meter {
                 Duration::ZERO
             }
         };
-        // If the store's CPU usage is unknown, the store may be busy and not stalled.
+        // Count the store as stalled only if its CPU usage is known, because it may just be busy.
         let store_stalls = used.store.is_some() && period.notable_silence >= length / 2;
         let is_light = !period.has_heavy_work;
         Delays {
@@ -148,7 +153,8 @@ impl Meter {
                 store_stalls && (is_light || self.is_store_starved()),
                 delays.store,
             ),
-            // Heartbeats queue behind the entries on a full link.
+            // Ignore the network's delay under heavy traffic, because heartbeats then queue behind
+            // the entries.
             network: rest_if(is_light && period.sent_bytes < LARGE_BYTES, delays.network),
         }
     }
@@ -159,8 +165,8 @@ mod tests {
     use super::*;
     use crate::interface::Bottleneck;
 
-    /// The unexplained delays in milliseconds for one second with this tick length, this wait for
-    /// the store, and a round trip of 40 ms.
+    /// Simulates one second with this tick length, this wait for the store, and a round trip of 40
+    /// ms. Returns the delays that the load does not explain, in milliseconds.
     fn unexplained(
         tick: u64,
         silence: u64,

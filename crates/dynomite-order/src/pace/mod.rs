@@ -1,6 +1,6 @@
-//! A replica's *pace*: for how long it has been slower than its peers, and the backoff between
-//! leadership transfers away from slow leaders. [`rules::slowness`](crate::rules::slowness)
-//! compares the replicas.
+//! Tracks for how long a replica has been slower than its peers, and the backoff between leadership
+//! transfers away from slow leaders. [`rules::slowness`](crate::rules::slowness) compares the
+//! replicas.
 
 mod meter;
 
@@ -12,8 +12,8 @@ pub(crate) use self::meter::{Meter, Reading};
 use crate::interface::Bottleneck;
 use crate::limits::{HAND_BACK_DELAY_TICKS, TICK};
 
-/// The score from which a slow leader transfers its leadership, and the score from which it does so
-/// even if the transfer is costly.
+/// Thresholds for the slowness score, which rises by 1 for each slow second. From the first, a slow
+/// leader transfers its leadership. From the second, it does so even if the transfer is costly.
 const SUSTAINED: u32 = 5;
 const PERSISTENT: u32 = 10;
 /// The backoff after a leadership transfer, and the *ban*: for how long the former leader counts as
@@ -29,13 +29,14 @@ const BACKOFF_RESET_DELAY: Duration = Duration::from_hours(2);
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Pace {
     reading: Option<Reading>,
-    /// How persistently the replica is slow. A slow reading adds 1, and any other reading subtracts
-    /// 2.
+    /// How persistently the replica is slow. Each measurement that finds it slow adds 1, and any
+    /// other measurement subtracts 2.
     score: u32,
-    /// Why this replica is the last choice as a leader, and until when.
+    /// Set while this replica counts as slow, and so is the last choice as leader. Holds the slow
+    /// component, and when the ban ends.
     ban: Option<(Bottleneck, Duration)>,
-    /// The time of the group's last leadership transfer away from a slow leader, and how many such
-    /// transfers came shortly before it.
+    /// When a slow leader of this token last transferred its leadership, and how many such
+    /// transfers came shortly before.
     last_handover: Option<(Duration, u32)>,
     own_handovers: u64,
 }
@@ -45,7 +46,8 @@ impl Pace {
         self.reading
     }
 
-    /// Present while this replica counts as slow.
+    /// Returns the component that makes this replica slow, or `None` if the replica does not count
+    /// as slow.
     pub(crate) fn bottleneck(&self) -> Option<Bottleneck> {
         self.ban.map(|(part, _)| part)
     }
@@ -83,8 +85,9 @@ impl Pace {
         self.ban = Some((part, self.ban.map_or(until, |(_, it)| it.max(until))));
     }
 
-    /// Resets the score and the ban of a new leader. With the ban, it would have the worst
-    /// preference, and would transfer its leadership again without any backoff.
+    /// Stops counting this replica as slow, because it has become the leader. Otherwise it would
+    /// still be the last choice as leader, and would transfer its leadership again without any
+    /// backoff.
     pub(crate) fn note_lead(&mut self) {
         (self.score, self.ban) = (0, None);
     }
@@ -97,7 +100,7 @@ impl Pace {
             && self.last_handover.is_none_or(has_paused)
     }
 
-    /// Records that a slow leader of this group has transferred its leadership. Several of its
+    /// Records that a slow leader of this token has transferred its leadership. Several of its
     /// heartbeats report the same transfer, which counts once.
     pub(crate) fn note_handover(&mut self, now: Duration) {
         self.last_handover = Some(match self.last_handover {
@@ -109,8 +112,9 @@ impl Pace {
         });
     }
 
-    /// Records this replica's own transfer, and bans it for a fixed time whatever its readings. As
-    /// a follower it has less work, and may seem fast although the cause remains.
+    /// Records that this replica has transferred its leadership because it was slow. It then counts
+    /// as slow for a fixed time, whatever it measures. As a follower it has less work, and may seem
+    /// fast although the cause remains.
     pub(crate) fn note_own_handover(&mut self, now: Duration, part: Bottleneck) {
         self.note_handover(now);
         self.own_handovers += 1;
@@ -127,8 +131,8 @@ mod tests {
     use super::*;
     use crate::interface::Delays;
 
-    /// The seconds at which leadership is transferred, if each leader is slow in the seconds for
-    /// which `is_slow` is true.
+    /// Simulates leaders that are slow in each second for which `is_slow` is true. Returns the
+    /// seconds at which leadership is transferred.
     fn handovers(seconds: u64, is_slow: impl Fn(u64) -> bool) -> Vec<u64> {
         let (mut pace, mut found) = (Pace::default(), Vec::new());
         let reading = Reading {

@@ -1,5 +1,5 @@
-//! A *channel*: a connection to one replica in another datacenter. Both ends behave alike,
-//! whichever has opened it.
+//! Keeps the state of a *channel*: a replication connection to one replica in another datacenter.
+//! Both ends behave alike, whichever has opened the connection.
 
 use dynomite_protocol::home::{DatacenterId, Epoch};
 use dynomite_protocol::order::{LogIndex, OrderPosition, Term};
@@ -58,7 +58,8 @@ impl Channel {
         &self.peer
     }
 
-    /// The applied position of the other replica's store, if that replica is reachable.
+    /// Returns the log position that the other replica's store has reached, if that replica is
+    /// reachable.
     pub(crate) fn position(&self) -> Option<OrderPosition> {
         Some(OrderPosition {
             tally: self.heard.tally,
@@ -66,12 +67,13 @@ impl Channel {
         })
     }
 
-    /// Whether operations can succeed through the other replica.
+    /// Whether the other replica is reachable, is in the home, and can get operations executed.
     pub(crate) fn serves(&self) -> bool {
         self.heard.serves && self.peer.heard().is_some()
     }
 
-    /// The epoch in which the other replica's datacenter asks to become the home.
+    /// If the other replica's datacenter asks to become the home, returns the requested epoch. An
+    /// epoch is a number that increases with each change of home.
     pub(crate) fn asked_epoch(&self) -> Option<Epoch> {
         self.peer
             .heard()
@@ -115,8 +117,9 @@ impl Channel {
         self.peer.handle_status(now, own_id, status);
     }
 
-    /// Sends a beacon if something has changed, or the interval has passed. A reader's beacons also
-    /// acknowledge entries, which frees the flow control window of its stream.
+    /// Sends a beacon (a heartbeat between datacenters) if something has changed, or the interval
+    /// has passed. The beacons of a replica outside the home also acknowledge the entries that it
+    /// has applied, so that the home may send more.
     pub(crate) fn send_beacon(
         &mut self,
         now: Now,
@@ -149,8 +152,8 @@ impl Channel {
         self.stream = Some(Stream::new(self.caller, request));
     }
 
-    /// Ends the stream. The reader sees that in the next beacon, and sends all its operations
-    /// again.
+    /// Stops sending entries to the other replica. That replica sees this in the next heartbeat,
+    /// and sends all its operations again.
     pub(crate) fn end_stream(&mut self) {
         if self.stream.take().is_some() {
             self.peer.owe_status();
@@ -165,7 +168,8 @@ impl Channel {
         self.stream.iter_mut().for_each(Stream::hurry);
     }
 
-    /// Sends the stream's next entries. Without a log to send from, the stream ends.
+    /// Sends the next committed entries to the other replica, if it has subscribed. Without a log
+    /// to send from, the subscription ends.
     pub(crate) fn send_entries(
         &mut self,
         log: Option<&Log>,

@@ -1,5 +1,6 @@
-//! The replicas of the token in other datacenters. All datacenters have the same log: the replicas of the
-//! *home* elect its leader, and every other replica is a *reader* of its committed entries.
+//! Tracks the token's replicas in other datacenters. All datacenters have the same log. The
+//! replicas of the *home* elect its leader, and every other replica is a *reader* of its committed
+//! entries.
 //!
 //! ```text
 //!   a reader                                    a replica of the home
@@ -74,7 +75,8 @@ impl Remotes {
             .map(|it| &it.state)
     }
 
-    /// See [`Beacon::hears`](crate::message::Beacon::hears).
+    /// Returns the reachable datacenters and this replica's own datacenter as a bit set, for
+    /// [`Beacon::hears`](crate::message::Beacon::hears).
     pub(crate) fn heard(&self) -> u64 {
         let heard = self.channels().filter(|it| it.peer().heard().is_some());
         heard.fold(self.own.bit(), |set, it| set | it.datacenter().bit())
@@ -88,8 +90,8 @@ impl Remotes {
         self.channels_mut().find(|it| it.caller() == caller)
     }
 
-    /// Sends entries without delay to all readers in this channel's datacenter. A client there
-    /// waits for an entry, and its next read may go to any rack.
+    /// Sends new entries without delay to all replicas in the datacenter of the connection
+    /// `caller`. A client there waits for an entry, and its next read may go to any rack.
     pub(crate) fn hurry(&mut self, caller: CallerId) {
         let datacenter = self.get(caller).map(Channel::datacenter);
         self.channels_mut()
@@ -97,7 +99,8 @@ impl Remotes {
             .for_each(Channel::hurry);
     }
 
-    /// Closes the channels that have timed out, or all channels if no home is configured.
+    /// Closes the connections to other datacenters that have timed out, or all of them if no home
+    /// is configured.
     pub(crate) fn prune(&mut self, has_home: bool, out: &mut Outbox) {
         for channel in self.channels.extract_if(.., |it| !has_home || it.is_dead()) {
             out.push(Output::HangUp(channel.caller()));

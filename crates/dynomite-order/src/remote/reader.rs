@@ -1,6 +1,7 @@
-//! The role of a replica outside the home, like a Raft learner. It gets committed entries from one
-//! replica in the home, its *source*, and forwards its operations to that replica. Committed
-//! entries are the same everywhere, so any source will do.
+//! Implements the role of a *reader*: a replica outside the home, like a Raft learner. It gets
+//! committed entries from one replica in the home, its *source*, and forwards its operations to
+//! that replica. Committed entries are the same everywhere, so any replica of the home can be the
+//! source.
 
 use std::time::Duration;
 
@@ -22,8 +23,8 @@ struct Subscription {
     sent_at: Uptime,
     /// Whether the source has confirmed that this replica's log is a prefix of the source's log.
     is_accepted: bool,
-    /// The source's commit index at some time, and that time. Once the store has applied this
-    /// entry, it counts as in sync as of that time.
+    /// A recent commit index of the source, and when this replica noted it. Once the store has
+    /// applied that entry, this replica counts as in sync as of that time.
     goal: Option<(LogIndex, Duration)>,
 }
 
@@ -34,10 +35,10 @@ pub(crate) struct Reader {
     /// entry.
     refused_at: Option<Cursor>,
     lacking: Vec<CallerId>,
-    /// The first entry of each *void* suffix: entries without effects that were dropped because the
-    /// home does not have them.
+    /// For each time that this replica has truncated its log, the first dropped entry. Such *void*
+    /// entries changed no data, and were dropped because the home does not have them.
     void: Vec<EntryId>,
-    /// Ticks since a replica of the home last served.
+    /// Ticks since this replica last reached a serving replica in the home.
     without_home: u32,
 }
 
@@ -46,7 +47,8 @@ impl Reader {
         self.subscription.map(|it| it.source)
     }
 
-    /// The attempt number of the subscription over this channel; 0 if there is none.
+    /// Returns the id of this replica's subscription to the home's log over the connection
+    /// `caller`, or 0 if it has none there.
     pub(crate) fn attempt_at(&self, caller: CallerId) -> Attempt {
         self.subscription
             .filter(|it| it.source == caller)
@@ -88,7 +90,8 @@ impl Reader {
         self.subscription.take_if(|it| it.source == from);
     }
 
-    /// The log has dropped its entries from `first` on, so the search for a source begins again.
+    /// Records that the log has dropped its entries from `first` on, because the home does not have
+    /// them. Restarts the search for a replica in the home to subscribe to.
     pub(crate) fn note_void_suffix(&mut self, first: Option<EntryId>) {
         let mut void = std::mem::take(&mut self.void);
         void.extend(first);
@@ -98,9 +101,9 @@ impl Reader {
         };
     }
 
-    /// Whether this run of entries begins with an entry that was dropped as void. A source's
-    /// backlog may still hold commits that a forced promotion has undone, and the source cannot
-    /// distinguish them from valid commits.
+    /// Whether these entries begin with an entry that this replica has dropped because the home
+    /// does not have it. A forced change of home can undo commits. The sender's log files may still
+    /// hold them, and the sender cannot distinguish them from valid commits.
     pub(crate) fn is_void(&self, run: &Run) -> bool {
         run.entries
             .first()
@@ -151,7 +154,8 @@ impl Reader {
         self.without_home >= CHANNEL_TIMEOUT_TICKS
     }
 
-    /// The source, once it has confirmed that this replica's log is a prefix of its log.
+    /// Returns the connection over which this replica gets the home's entries. `None` until the
+    /// sender has confirmed that this replica's log is a prefix of the sender's log.
     pub(crate) fn accepted_source(&self) -> Option<CallerId> {
         Some(self.subscription.filter(|it| it.is_accepted)?.source)
     }

@@ -1,4 +1,5 @@
-//! Asynchronous log shipping: sends one reader the committed entries after its position. No write waits for a stream.
+//! Streams committed entries asynchronously to one *reader*, a replica in another datacenter. No
+//! write waits for a stream.
 
 use std::collections::VecDeque;
 
@@ -26,13 +27,14 @@ pub(super) struct Stream {
     request: Subscribe,
     stage: Stage,
     sent: Cursor,
-    /// The last entry and the size of each message whose entries the reader's store has not
-    /// executed, and the sum of those sizes.
+    /// For each message that the reader's store has not executed yet, its last entry and its size.
+    /// `open_bytes` is the sum of those sizes.
     open: VecDeque<(LogIndex, u64)>,
     open_bytes: u64,
     applied: LogIndex,
-    /// One message for each entry and reader would slow the home's own clients. So new entries are
-    /// sent once per tick, except for a while after the reader has forwarded an operation.
+    /// Whether entries were already sent in this tick. They are sent only once per tick, because
+    /// one message for each entry and reader would slow the home's own clients. That limit is
+    /// lifted for `urgent_ticks` after the reader has forwarded an operation.
     has_sent_in_tick: bool,
     urgent_ticks: u32,
 }
@@ -61,13 +63,15 @@ impl Stream {
         self.urgent_ticks = self.urgent_ticks.saturating_sub(1);
     }
 
-    /// Sends entries without delay for a second, because a client of the reader waits for an entry.
+    /// Sends entries without delay for the next second, because a client in the receiving
+    /// datacenter waits for an entry.
     pub(super) fn hurry(&mut self) {
         self.urgent_ticks = SECOND;
     }
 
-    /// Whether the flow control window is open. It is ignored for a reader that waits for a repair
-    /// entry, which confirms nothing before that entry.
+    /// Whether flow control allows more entries to be sent. The limit does not apply if a later
+    /// entry repairs the unconfirmed entries. The receiver may be waiting for that repair entry,
+    /// and confirms nothing before it.
     fn has_room(&self, log: &Log) -> bool {
         let unconfirmed = Span {
             after: self.applied,
@@ -83,8 +87,9 @@ impl Stream {
         }
     }
 
-    /// Sends what fits into the window. An entry waits until this replica's store has `applied` it,
-    /// so that answers that were too large for the log are sent before their entry.
+    /// Sends as many committed entries as flow control allows. An entry waits until this replica's
+    /// store has `applied` it, so that answers that were too large for the log are sent before
+    /// their entry.
     pub(super) fn send(
         &mut self,
         log: &Log,
@@ -102,8 +107,8 @@ impl Stream {
         ) {
             (Ok(()), _) => self.send_from_memory(log, applied.min(log.committed()), out),
             (Err(ReadError::Ahead), _) if self.may_commit(log) => {}
-            // The uncommitted entries from before a restart enter the backlog only with the next
-            // commit, so wait for that.
+            // Wait for the next commit. Only then are the uncommitted entries from before a restart
+            // written to the log files on the volume (the backlog).
             (Err(ReadError::Trimmed), _) if log.committed() < log.first() => {}
             (Err(ReadError::Trimmed), Some(volume)) => {
                 self.stage = Stage::AwaitingBacklog;
@@ -113,8 +118,9 @@ impl Stream {
         }
     }
 
-    /// Whether this log may still commit the reader's last entry. A wrong refusal by a follower
-    /// does no harm, because the reader also asks the leader.
+    /// Whether this log may still commit the last entry that the subscriber has. If not, the
+    /// subscription is refused. A wrong refusal by a follower does no harm, because the subscriber
+    /// also asks the leader.
     fn may_commit(&self, log: &Log) -> bool {
         self.sent.entry.term >= log.term_at(log.committed()) || log.reaches(self.sent.entry)
     }

@@ -1,4 +1,5 @@
-//! A replica's traffic with other datacenters. [`remote`](crate::remote) has the rules.
+//! Handles a replica's traffic with other datacenters. A connection to a replica there is called a
+//! *channel*. [`remote`](crate::remote) has the rules.
 
 use bytes::Bytes;
 use dynomite_protocol::home::Epoch;
@@ -18,13 +19,14 @@ use crate::store::{Store, StorePhase};
 use crate::volume::Volume;
 
 impl<S: Store, E: Extension<S>> Replica<S, E> {
-    /// Handles a connection to a replica of this group's token in another datacenter. Its messages arrive through
-    /// [`receive`](Self::receive), and leave as [`Output::Relay`](crate::Output::Relay).
+    /// Registers a connection to a replica of the same token in another datacenter. Its messages
+    /// arrive through [`receive`](Self::receive), and leave as
+    /// [`Output::Relay`](crate::Output::Relay).
     pub fn open_channel(&mut self, caller: CallerId, datacenter: &str) {
         self.remotes.open(caller, datacenter);
     }
 
-    /// Records that the connection of a channel has closed.
+    /// Records that a connection to another datacenter has closed.
     pub fn close_channel(&mut self, caller: CallerId) {
         self.remotes.close(caller);
         self.must_review = true;
@@ -56,8 +58,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 self.remotes.hurry(caller);
                 let (sender, log) = (Sender::Reader(caller, attempt), self.life.log());
                 for mut operation in operations {
-                    // A reader gets only committed entries, so an answer before the commit would be
-                    // of no use.
+                    // Answer only after the commit. Another datacenter gets only committed entries,
+                    // so an earlier answer would be of no use to it.
                     operation.quorum = true;
                     self.pending.submit(self.now, sender, operation, log);
                 }
@@ -78,8 +80,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             {
                 self.pending.note_direct_answers(number, answers);
             }
-            // Ignore a refusal for an older position. It would make the reader forget which sources
-            // have refused the current position.
+            // Accept a refusal only for the log's current position. A refusal for an older position
+            // would make this replica forget which of the home's replicas have refused the current
+            // one.
             (Body::Lacks(after), Role::Reader(reader)) if self.life.ends_at(after) => {
                 reader.note_refusal(caller, after);
                 self.must_review = true;
@@ -98,7 +101,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         let shift = source.clock_shift().unwrap_or(0);
         let is_fit = source.status().is_some_and(|it| it.state.store.fit);
 
-        // A new term may seal the log for a switchover, or begin a new epoch.
+        // Review this replica's role when the term changes. A new term may close the log for a
+        // planned change of home, or belong to a new home.
         self.must_review |= run.entries.is_empty() || run.end().entry.term != run.after.entry.term;
         if !self.life.ends_at(run.after) || !self.append(run.entries, shift) {
             return self.step_down();
@@ -113,7 +117,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Begins or ends the role of a reader, and subscribes it to the best source.
+    /// Begins or ends this replica's role as a *reader*, which follows the home's log from another
+    /// datacenter. Subscribes a reader to the best replica in the home.
     pub(super) fn review_reader(&mut self) {
         let view = self.view();
         let has_mandate = epoch::mandate(&view).is_some();
@@ -134,7 +139,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             if epoch::has_nothing_to_forget(&self.view()) {
                 self.note_admission();
             }
-            // Until the store follows, a former leader's store may still add entries.
+            // Wait until the store has switched to following, because a former leader's store may
+            // still add entries until then.
             if self.store().phase() == StorePhase::Following {
                 self.drop_void_suffix();
                 self.subscribe();
@@ -208,19 +214,20 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// The log in memory keeps the entries after this index for other datacenters, as far as its
-    /// capacity allows.
+    /// Returns the index after which other datacenters still need the entries. The log keeps those
+    /// entries in memory, as far as its capacity allows.
     pub(super) fn needed_by_readers(&self) -> LogIndex {
         if self.config.desired.is_none_or(|it| it.home.is_none()) {
             return LogIndex::MAX;
         }
-        // Without a backlog on the volume, the log in memory serves as the backlog.
+        // If the volume keeps no log files (no backlog), keep all entries in memory, because other
+        // datacenters can catch up only from there.
         if self.role.reader().is_none() && self.volume.as_ref().and_then(Volume::archived).is_none()
         {
             return LogIndex::ZERO;
         }
-        // A replica that is about to make a full copy will need the entries after its snapshot, so
-        // keep everything for it.
+        // Keep everything for a remote replica that is about to make a full copy, because it will
+        // need the entries after its snapshot.
         let history = self.life.log().map(Log::history);
         let needed = |it: &Channel| {
             it.position()

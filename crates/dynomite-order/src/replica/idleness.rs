@@ -1,4 +1,4 @@
-//! Tells the host when a group is idle, so that it can wake up less often.
+//! Tells the engine when a token's replicas are idle, so that the engine can wake up less often.
 
 use dynomite_protocol::order::LogIndex;
 
@@ -8,14 +8,14 @@ use crate::group::RoundTrips;
 use crate::limits::SLOWNESS_THRESHOLD;
 use crate::store::Store;
 
-/// The most ticks between two heartbeats of a healthy peer. It sends one at least every second
-/// tick, and may postpone that tick.
+/// The most ticks between two heartbeats of a healthy peer. A peer sends a heartbeat at least every
+/// second tick, and may postpone that tick.
 const MAX_HEARTBEAT_INTERVAL_TICKS: u32 = 3;
 
 impl<S: Store, E: Extension<S>> Replica<S, E> {
-    /// The last log index, while all replicas are reachable and admitted, and have a leader with a
-    /// majority. `None` while another datacenter is reachable, because entries are sent to it at
-    /// each tick.
+    /// Returns the last log index if the token's replicas are in a steady state: all are reachable,
+    /// count towards a majority, and have a leader with a majority. Also returns `None` while
+    /// another datacenter is reachable, because entries are sent to it at each tick.
     pub fn steady_end(&self) -> Option<LogIndex> {
         let (view, mut peers) = (self.view(), self.group.peers());
         let is_steady = view.may_lead()
@@ -27,9 +27,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         is_steady.then(|| self.life.last())
     }
 
-    /// Whether nothing waits for the next tick, so that the host may combine it with the tick after
-    /// it. Never true on a slow network, where a leader needs every heartbeat to keep the recent
-    /// acknowledgement of a majority.
+    /// Whether nothing waits for the next tick, so that the engine may combine it with the tick
+    /// after it. Never true on a slow network. There, a leader needs every heartbeat to show that a
+    /// majority has replied recently.
     pub fn may_postpone_tick(&self) -> bool {
         let mut peers = self.group.peers();
         self.steady_end().is_some()

@@ -1,5 +1,5 @@
-//! The invariants that hold inside one replica after every `advance`. Test harnesses check them, so
-//! that a violation shows at once, and not only when it reaches a client.
+//! Checks the invariants that hold inside one replica after every call of `advance`. Test harnesses
+//! run the checks, so that a violation shows at once, and not only when it reaches a client.
 //!
 //! Production code does not check them. Replicas have the same inputs, so a failed check would stop
 //! all of them.
@@ -21,8 +21,8 @@ fn require(holds: bool, otherwise: &'static str) -> Verdict {
 
 impl<S: Store, E: Extension<S>> Replica<S, E> {
     /// Checks the invariants after [`advance`](Self::advance). `Err` describes the violation. A
-    /// replica with a disabled protection always passes, so that its mutation test shows what
-    /// clients would see.
+    /// replica always passes if a test has disabled one of its safety rules, so that the test shows
+    /// the failure that clients would see.
     pub fn check_invariants(&mut self) -> Verdict {
         if self.protections != Protections::default() || self.is_due() {
             return Ok(());

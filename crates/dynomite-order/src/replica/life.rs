@@ -1,4 +1,5 @@
-//! How a replica enters and leaves the order: the transitions of [`Life`].
+//! Starts and stops a replica's part in leader-based replication, which the code calls the *order*.
+//! These are the transitions of [`Life`].
 
 use dynomite_protocol::order::{LossCause, OrderPosition};
 
@@ -15,7 +16,8 @@ use crate::state::{Admission, Life, Resume, Source};
 use crate::store::Store;
 
 impl<S: Store, E: Extension<S>> Replica<S, E> {
-    /// Changes the settings. Only [`begin`](Self::begin) and [`adopt`](Self::adopt) enter the order.
+    /// Changes the settings. This never starts leader-based replication; only
+    /// [`begin`](Self::begin) and [`adopt`](Self::adopt) do.
     pub fn configure(&mut self, config: Config) {
         let old = std::mem::replace(&mut self.config, config);
         self.must_review |= old != config;
@@ -29,8 +31,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if config.leaves && !old.leaves && !old.serves {
             self.give_up_lone_writes();
         }
-        // A peer that is cut off may have taken `DC_ONE` writes. Once writes need a quorum, no
-        // replica would record their loss if that peer exits, so record it now.
+        // When writes start to need a quorum, record a possible loss if a peer is cut off. That
+        // peer may have accepted `DC_ONE` writes, and from now on no replica would record their
+        // loss if it exits.
         let mut peers = self.group.peers();
         if config.writes_at_quorum
             && !old.writes_at_quorum
@@ -50,15 +53,15 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Suspends the transfer of leadership back to the preferred replica: a pinned leader does not
-    /// start it, and a follower that pins its leader is not its target. All other causes of a
-    /// transfer or an election still apply.
+    /// Suspends or resumes the transfer of leadership back to the preferred replica. A pinned
+    /// leader does not start that transfer. A follower that pins its leader does not receive it.
+    /// All other causes of a transfer or an election still apply.
     pub fn pin_leader(&mut self, is_pinned: bool) {
         self.is_leader_pinned = is_pinned;
     }
 
-    /// Begins the order with the store's data as it is. The replica must have no log, and no other
-    /// write may be in flight to the store.
+    /// Starts leader-based replication with the store's data as it is. The replica must have no
+    /// log, and no other write may be in flight to the store.
     pub fn begin(&mut self, beginning: Beginning) {
         let base = if beginning.may_differ {
             self.incarnation.unique()
@@ -80,16 +83,17 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if beginning.may_differ && (beginning.has_missed_writes || beginning.lacks_peer) {
             self.driver.note_deviation();
         }
-        // The first leader's values win. The writes that each side has replicated without a leader
-        // are in no log, so they cannot be merged.
+        // Record a possible loss if a peer is missing, because the first leader's values will
+        // overwrite that peer's. The writes that were replicated without a leader are in no log, so
+        // they cannot be merged.
         if beginning.may_differ && beginning.lacks_peer {
             self.note_loss(LossCause::GivenUp, 0);
         }
     }
 
-    /// Enters the order with a store that is a copy with exactly the entries up to `position`, like
-    /// Raft's `InstallSnapshot`. The replica must not have served during the copy, so that it holds
-    /// no operation that the copy may contain.
+    /// Starts a new log for a store that holds exactly the entries up to `position`, for example
+    /// after a full copy. This is like Raft's `InstallSnapshot`. The replica must not have served
+    /// during the copy, so that it holds no operation that the copy may contain.
     pub fn adopt(&mut self, position: &OrderPosition) {
         self.drop_log();
         self.start_at(position);
@@ -143,15 +147,17 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if overrun && self.role.leader().is_some() {
             self.pending.give_up_heavy::<S::Dialect>();
         }
-        // A store that has resumed with a kept log may be behind committed entries, although none
-        // of them was confirmed on receipt in this log.
+        // Keep the log also if the store is still catching up on committed entries from a log that
+        // was kept after an earlier failure. `is_ahead_of_store` misses that case, because those
+        // entries were confirmed in the earlier log.
         let lacks_commits = self
             .life
             .log()
             .is_some_and(|it| it.committed() > self.driver.applied());
         let is_ahead = self.is_ahead_of_store() || lacks_commits && self.has_continued_log;
         let log = self.drop_log();
-        // A store that was never attached has lost nothing.
+        // Require a warm-up only if the store was ever attached to this log, because otherwise it
+        // has lost nothing.
         let had_data = log.as_ref().is_some_and(Log::has_base);
         if is_ahead && self.view().saves_position() {
             self.kept_log = log.map(Box::new);
@@ -167,13 +173,14 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Drops the log, because the store's data is unknown or about to be replaced. The promised
-    /// term stays.
+    /// Drops the log, because the store's data is unknown or about to be replaced. The replica
+    /// keeps its current term and vote.
     pub(super) fn drop_log(&mut self) -> Option<Log> {
         self.resume.interrupt();
         self.give_up_lone_writes();
         let log = self.life.take_log()?;
-        // No other replica may know yet that the last entries have committed.
+        // If the ring archives its writes, save the committed entries first, because no other
+        // replica may know yet that they have committed.
         if self.config.desired.is_some_and(|it| it.archives)
             && let Some(volume) = &mut self.volume
         {
@@ -194,7 +201,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         Some(log)
     }
 
-    /// Records the unreplicated writes that are lost with the log, or with the process.
+    /// Records a loss if this replica has acknowledged writes that no other replica has. Call this
+    /// before the log is dropped or the process exits.
     fn give_up_lone_writes(&mut self) {
         if let Some((cause, writes)) = merging::loss(&self.view()) {
             tracing::warn!(
@@ -205,8 +213,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Leaves the order once its final entry is executed, and has reached the other replicas or
-    /// cannot reach them.
+    /// Ends leader-based replication at this replica, once the store has executed the log's final
+    /// entry. It first waits until that entry has reached the other replicas, or cannot reach them.
     pub(super) fn finish_order(&mut self) {
         self.confirm();
         self.commit();
@@ -220,8 +228,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if self.driver.applied() < log.last() || !is_done {
             return;
         }
-        // Restarted replicas may have lost commits. Normally the next election records that, but no
-        // election will follow.
+        // Record a possible loss if restarted replicas may have lost committed entries. Normally
+        // the next election records that, but no election will follow.
         let has_restarted = |it: &Peer| it.heard().is_some_and(|it| !it.state.admitted);
         let lacks_admitted = log.committed() < log.last() && self.group.voters().any(has_restarted);
         let leads = self.role.leader().is_some() && log.history() != 0;

@@ -1,4 +1,4 @@
-//! One replica: it owns the parts, and passes events between them.
+//! Defines [`Replica`], which owns all components of the consensus and passes events between them.
 
 mod channels;
 mod idleness;
@@ -80,7 +80,7 @@ macro_rules! view {
 /// One replica of a Raft group, with its store `S` as the state machine. `E` is the layer above the
 /// consensus, such as [`LocalWrites`](crate::LocalWrites).
 ///
-/// The host drives it in turns:
+/// The caller (the *host*, normally the engine) runs it in a loop. One iteration is a *turn*:
 ///
 /// 1. Call [`set_time`](Self::set_time), and pass any number of inputs. The operations of one turn
 ///    share a batch. Call [`tick`](Self::tick) every [`TICK`](crate::limits::TICK).
@@ -96,12 +96,12 @@ pub struct Replica<S, E> {
     /// Raft's server id, except that it is new at each start of the process. It also generates
     /// unique numbers.
     incarnation: Incarnation,
-    /// The time of the current inputs, as the host has last set it.
+    /// The current time, which the engine passes in because this crate reads no clock.
     now: Now,
     /// The number of ticks since the start, which schedules periodic work such as heartbeats.
     ticks: u32,
-    /// The settings from the host: whether the order is on, whether the node serves, and the request
-    /// timeout.
+    /// The settings from the engine: whether leader-based replication is on, whether the node
+    /// serves, and the request timeout.
     config: Config,
 
     // Terms, elections and the role
@@ -111,13 +111,13 @@ pub struct Replica<S, E> {
     /// Raft's server state: leader, follower, reader of another datacenter's log, or waiting for a
     /// leader. A leader's state has `nextIndex` and `matchIndex` for each follower.
     role: Role,
-    /// Whether this replica counts towards a majority. Raft has no counterpart, because it syncs its
-    /// log: here a restarted replica may have forgotten entries or votes.
+    /// Whether this replica counts towards a majority. After a restart it may not, because it may
+    /// have forgotten entries or votes. Raft has no such state, because it syncs its log.
     admission: Admission,
     /// Whether an input may have changed who should lead or follow, so that the rules for roles must
     /// run again.
     must_review: bool,
-    /// Whether the host has suspended the transfer of leadership back to the preferred replica.
+    /// Whether the engine has suspended the transfer of leadership back to the preferred replica.
     is_leader_pinned: bool,
 
     // Membership and heartbeats
@@ -131,20 +131,22 @@ pub struct Replica<S, E> {
     announced: Announced,
 
     // The log
-    /// Whether the replica takes part in the order, and if so Raft's `log` and `commitIndex`.
+    /// Whether the replica takes part in leader-based replication, and if so Raft's `log` and
+    /// `commitIndex`.
     life: Life,
-    /// The unelected term for entries that this replica appends while it does not lead. A deposed
-    /// leader's store may still finish writes, and their effects must enter the log.
+    /// The term for entries that this replica appends while it does not lead. A deposed leader's
+    /// store may still finish writes, and their changes must enter the log. No election has created
+    /// this term.
     late_term: Term,
-    /// The monotonic time by which this replica's wall clock is sure to have passed the time at which
-    /// the last entry was written, by its leader's clock. A new leader may have to wait until then, so
-    /// that expired data does not reappear.
+    /// The monotonic time from which this replica's wall clock is sure to be past the moment when
+    /// the last entry was written, as its leader's clock saw it. A new leader may have to wait
+    /// until then, so that expired data does not reappear.
     log_time: Duration,
     /// The capacity of the log in memory, beyond which it is compacted even if a replica still needs
     /// the entries. It is [`LOG_BYTES`], unless a test has lowered it.
     log_bytes: u64,
-    /// Where the latest terms began, which the log forgets when it is compacted. Coordinators use this
-    /// to tell whether a replica has the entry of a write.
+    /// Where the latest terms began, which the log forgets when it is compacted. The engines that
+    /// send requests use this to tell whether a replica has the entry of a write.
     ancestry: Ancestry,
 
     // The state machine and client requests
@@ -156,8 +158,8 @@ pub struct Replica<S, E> {
     // Catching up and restarts
     /// How far this replica is behind its leader, and whether it can join that leader's log.
     lag: Lag,
-    /// The search in the peers' backlogs for entries that the leader has compacted. Raft would send
-    /// `InstallSnapshot` instead.
+    /// The search in the peers' log files (backlogs) for entries that the leader has compacted.
+    /// Raft would send `InstallSnapshot` instead.
     backfill: Backfill,
     /// Whether the store's data is this replica's own or a copy, as after `InstallSnapshot`. A new copy
     /// has no request ids, so it cannot detect duplicates yet.
@@ -167,8 +169,9 @@ pub struct Replica<S, E> {
     volume: Option<Volume>,
     /// The progress of a restarted node that catches up from its own files, instead of copying a donor.
     resume: Resume,
-    /// The previous log, if the store died before it had executed all entries that were confirmed on
-    /// receipt. The next store gets those entries from here when it resumes from its files.
+    /// The previous log, kept if the store died before it had executed all entries that this
+    /// replica had confirmed. The restarted store loads its files, and gets those entries from
+    /// here.
     kept_log: Option<Box<Log>>,
     /// Whether the current log has taken over the entries of `kept_log`.
     has_continued_log: bool,
@@ -188,7 +191,8 @@ pub struct Replica<S, E> {
     /// The layer above the consensus. It is created on first use, so a ring with a single datacenter
     /// has none.
     extension: Option<Box<E>>,
-    /// The epoch of the host's ring map, and when the next timestamp for the archive is due.
+    /// The version of the engine's ring map (which token owns which keys), and when the next
+    /// timestamp for point-in-time recovery is due.
     layout: Layout,
     /// The latest information about the other datacenters, and the end of the previous log, for reports.
     observations: Observations,
@@ -256,10 +260,10 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
     /// on the sequence of the steps. Elsewhere the sequence only lets a step use an earlier step's
     /// result in the same turn.
     pub fn advance(&mut self) {
-        // 1. Read the store. Its events must come before its progress: a store that has rejected
-        // entry 7 still reports 7 as applied, and only the event keeps this replica from confirming
-        // 7. The events must also come before steps 3 and 5, whose snapshots and repairs need all
-        // effects of an idle store in the log.
+        // 1. Read the store's events, and only then its progress. A store that has rejected entry 7
+        // still reports 7 as applied, and only the event keeps this replica from confirming 7. The
+        // events must also come before steps 3 and 5, because snapshots and key repairs need all
+        // changes of an idle store in the log.
         while let Some(event) = self.store_mut().poll_event() {
             self.handle_store_event(event);
         }
@@ -269,23 +273,24 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         // now starts no further batch.
         self.review_roles();
 
-        // 3. Apply the log to the store. A finished repair lets entries flow again, and a replica
-        // fetches entries or joins a leader only when its store has executed its whole log. The
-        // confirmations on receipt must come first, because they limit which entries the store may
-        // get.
+        // 3. Apply the log to the store. Finish a key repair first, because it blocks further
+        // entries. `take_receipts` confirms entries before the store has executed them. It must
+        // come before `steer_store`, because it limits which entries the store may get. A replica
+        // fetches entries or joins a leader only when its store has executed its whole log.
         self.advance_repair();
         self.take_receipts();
         self.steer_store();
         self.fetch();
         self.join_leader();
 
-        // 4. Commit, and answer what has committed. The extension must learn how far the store is after
-        // step 3 has fed it. The operations that the extension releases are handled in this turn.
+        // 4. Commit, and answer what has committed. The extension (local writes) must run after
+        // step 3, so that it knows how far the store is. The operations that it releases are
+        // handled in this same call.
         self.confirm();
         self.commit();
         self.notify(Event::Turn(self.driver.feed_state(self.life.last())));
-        // The new entries' keys must be examined before a follower read from this replica's store
-        // is trusted.
+        // Record which keys the new entries write. That must happen before this replica answers a
+        // quorum read from its own store.
         self.review_rack_reads();
         self.answer_pending();
 
@@ -296,25 +301,25 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.meter
             .watch_store(self.now.since_start, self.driver.store().awaited_answer());
 
-        // 6. Send the entries. On a channel, the direct answers of step 4 must precede their
-        // entries. For a large answer the log holds only an error, and a reader would otherwise
-        // pass that error to its client.
+        // 6. Send the entries. To another datacenter, the answers of step 4 must go before their
+        // entries. For a large answer the log holds only an error, and the remote replica would
+        // otherwise pass that error to its client.
         self.send_entries();
         self.serve_channels();
 
-        // 7. Save, and only then compact, because a full log drops entries even if the backlog does
-        // not have them yet.
+        // 7. Save the entries to the volume, and only then compact, because a full log drops
+        // entries even if they are not saved yet.
         self.update_volume(false);
         self.compact_log();
 
-        // 8. The heartbeat describes the result of all steps. A vote from step 2 appears in it only
-        // in a later turn, once the volume has saved that vote. A replica without a volume
-        // announces the vote now.
+        // 8. Send the heartbeats last, so that they describe the result of all steps. A vote from
+        // step 2 is announced only in a later call, once the volume has saved that vote. A replica
+        // without a volume announces the vote now.
         self.send_statuses();
         self.send_losses(false);
     }
 
-    /// Takes the oldest output.
+    /// Returns the next action for the engine to carry out, such as sending a message.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.out.pop()
     }
@@ -324,7 +329,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.must_review || self.store().has_events()
     }
 
-    /// Handles a message. It is ignored unless `caller` is a peer's newest connection, or a channel.
+    /// Handles a message that has arrived on the connection `caller`. The message is ignored unless
+    /// that is a peer's newest connection, or a connection to another datacenter.
     pub fn receive(&mut self, caller: CallerId, message: Message) {
         let Some(from) = self.group.index_of_caller(caller) else {
             self.handle_remote_message(caller, message.into_body());
@@ -345,9 +351,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 if let Some(log) = self.life.log()
                     && !log.has_effects_after(self.driver.applied())
                 {
-                    // A leader that was just copied knows only a few request ids, such as those of
-                    // merged writes. So it sends none: the follower would treat the list as
-                    // complete, and as the next leader could execute a retry twice.
+                    // A leader that has just made a full copy sends no request ids, because it
+                    // knows only a few of them. The follower would treat the list as complete, and
+                    // as the next leader could execute a retry twice.
                     if !self.source.detects_duplicates() {
                         join.copied_at = LogIndex::ZERO;
                     }
@@ -386,8 +392,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 }
                 self.handle_entries(from, append.committed, append.entries);
             }
-            // Direct answers arrive before their entry. They are dropped if a different entry gets
-            // that index.
+            // Keep these answers until their entry arrives. They are dropped if a different entry
+            // gets that index.
             (Body::Direct(attempt, number, answers), Role::Follower(follower))
                 if follower.accepts(attempt) =>
             {
@@ -411,7 +417,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 self.handle_from_anywhere(sender, shift, body);
             }
         }
-        // A vote must take effect before the next message of a former leader.
+        // Review the role after each message, because a vote must take effect before the next
+        // message of a former leader is handled.
         self.review_roles();
     }
 
@@ -424,7 +431,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 self.extension.get_or_insert_default();
                 self.notify(Event::Message(sender, clock_shift.unwrap_or(0), payload.0));
             }
-            // The message is for a role or an attempt that has ended.
+            // Ignore the message, because it is for a role or a replication session that has ended.
             _ => {}
         }
     }
@@ -465,7 +472,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.must_review = true;
     }
 
-    /// Sends a heartbeat to the peers that are owed one, or to all if there is news.
+    /// Sends a heartbeat to each peer for which one is due, or to all peers if this replica's state
+    /// has changed.
     fn send_statuses(&mut self) {
         let view = self.view();
         let (state, delays) = (announcement::own_state(&view), slowness::own_delays(&view));
@@ -498,7 +506,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             .add(self.now, self.incarnation.id(), cause, writes);
     }
 
-    /// Sends the peers the records of lost writes, if there is a new record or `is_due`.
+    /// Sends the peers the records of lost writes, if there is a new record or `is_due` is set.
     fn send_losses(&mut self, is_due: bool) {
         match self.driver.take_unmerged_writes() {
             0 => {}
@@ -511,7 +519,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// The store, so that the host can pass it input. Call [`advance`](Self::advance) afterwards.
+    /// Returns the store, so that the engine can pass it input. Call [`advance`](Self::advance)
+    /// afterwards.
     pub fn store_mut(&mut self) -> &mut S {
         self.driver.store_mut()
     }
@@ -542,7 +551,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Sets the epoch of the ring map, which is 0 at first; `None` while keys may move between groups.
+    /// Sets the ring map's epoch (its version number), which starts at 0. Pass `None` while a
+    /// rescale may move keys between tokens.
     pub fn set_map_epoch(&mut self, epoch: Option<u64>) {
         self.layout.set_map_epoch(epoch);
     }
@@ -620,7 +630,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Sets the replicas of the group. Peers that stay keep their state.
+    /// Sets which replicas this token has. Peers that stay keep their state.
     pub fn set_membership(&mut self, membership: Membership) {
         self.remotes.set_own(membership.datacenter);
         let stays = |peer: &&Peer| membership.peers.iter().any(|it| it.rack == peer.rack());
@@ -636,9 +646,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.must_review = true;
     }
 
-    /// Reports that the last membership has added or removed one voter. The host must not change
-    /// the voters again until every replica has that membership and
-    /// [`has_settled_racks`](Self::has_settled_racks).
+    /// Reports that the last membership change has added or removed one voter. The caller must not
+    /// change the voters again until every replica has the new membership, and
+    /// [`has_settled_racks`](Self::has_settled_racks) returns true.
     pub fn note_new_racks(&mut self) {
         if self.role.elected_leader().is_some() {
             let number = self.write_empty_entry();
@@ -667,8 +677,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Call this whenever bytes arrive from a caller. They show that the peer is alive, even if its
-    /// heartbeat waits behind a large entry.
+    /// Call this whenever bytes arrive on the connection `caller`. They show that the peer is
+    /// alive, even if its heartbeat waits behind a large entry.
     pub fn note_bytes(&mut self, caller: CallerId) {
         if let Some(index) = self.group.index_of_caller(caller) {
             self.group[index].note_bytes();
@@ -677,8 +687,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Restarts the session with a peer after messages may have been lost: whichever of the two is
-    /// the follower must join again.
+    /// Restarts replication with a peer after messages may have been lost. Whichever of the two is
+    /// the follower must join its leader again.
     fn start_over_with(&mut self, index: usize) {
         self.notify(Event::Reconnected);
         let peer = &mut self.group[index];
@@ -692,18 +702,19 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.must_review = true;
     }
 
-    /// Asks for an [`Output::Cut`]. The replica must have a [`position`](Self::position).
+    /// Asks for a *cut*: a point in the log at which the store can be copied. The result arrives as
+    /// [`Output::Cut`]. The replica must have a [`position`](Self::position).
     pub fn request_cut(&mut self, id: CutId) {
         self.driver.request_cut(id);
     }
 
-    /// Runs without one protection, so that a test can show what it prevents.
+    /// Disables one safety rule, so that a test can show the failure that the rule prevents.
     #[cfg(any(test, feature = "mutations"))]
     pub fn take_out(&mut self, protection: crate::interface::Protection) {
         self.protections = Protections::without(protection);
     }
 
-    /// Lowers the log's capacity for a replica that is down, so that a short test fills the log.
+    /// Lowers the log's capacity, so that a short test can fill the log while a replica is down.
     #[cfg(any(test, feature = "mutations"))]
     pub fn limit_log(&mut self, bytes: u64) {
         self.log_bytes = bytes;
@@ -717,7 +728,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.extension.as_deref()
     }
 
-    /// The extension, if it exists, with the parts that it may use.
+    /// Returns the extension (the layer for local writes), if it exists, with the parts of this
+    /// replica that it may use.
     fn lend(&mut self) -> Option<(&mut E, Context<'_, S>)> {
         let extension = self.extension.as_deref_mut()?;
         let cx = Context {

@@ -1,4 +1,4 @@
-//! How a replica notices that it is slow, and transfers its leadership.
+//! Detects that this replica is slow, and then transfers its leadership.
 
 use super::Replica;
 use crate::extension::Extension;
@@ -15,8 +15,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.meter.set_processor_use(used);
     }
 
-    /// The slow part, while this replica counts as slow. It then leads only if no other replica
-    /// can.
+    /// Returns what makes this replica slow (its engine, store or network), or `None` if it does
+    /// not count as slow. A slow replica leads only if no other replica can.
     pub fn bottleneck(&self) -> Option<Bottleneck> {
         self.pace.bottleneck()
     }

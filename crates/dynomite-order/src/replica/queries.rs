@@ -1,4 +1,4 @@
-//! What a host may ask a replica.
+//! Lets the engine query a replica's state.
 
 use std::time::Duration;
 
@@ -26,17 +26,17 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         leader.is_some_and(|it| it.silent_ticks() <= 1)
     }
 
-    /// The incarnation id that was passed to [`new`](Self::new).
+    /// The id that was passed to [`new`](Self::new). It differs for each start of the process.
     pub fn id(&self) -> u64 {
         self.incarnation.id().0
     }
 
-    /// The time that the host has last set.
+    /// The time that was last passed to [`set_time`](Self::set_time).
     pub fn now(&self) -> Now {
         self.now
     }
 
-    /// Requests that were sent before this time have timed out at their coordinators.
+    /// Requests that were sent before this time have timed out at the engines that sent them.
     pub fn timed_out_before(&self) -> Duration {
         self.view().timed_out_before()
     }
@@ -51,17 +51,17 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.driver.store()
     }
 
-    /// Whether this peer is in the membership.
+    /// Whether this peer is one of the token's current replicas.
     pub fn has_peer(&self, id: PeerId) -> bool {
         self.group.index_of(id).is_some()
     }
 
-    /// The peer whose newest connection this is.
+    /// Returns the peer whose newest connection is `caller`, if any.
     pub fn peer_of(&self, caller: CallerId) -> Option<PeerId> {
         Some(self.group[self.group.index_of_caller(caller)?].id())
     }
 
-    /// Whether the order controls the store, so that no other writes may reach it.
+    /// Whether leader-based replication controls the store, so that no other writes may reach it.
     pub fn holds_store(&self) -> bool {
         matches!(self.life, Life::Ordered(_) | Life::Lost { .. })
             || self.store().phase() != StorePhase::Detached
@@ -73,12 +73,14 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.view().is_available()
     }
 
-    /// Whether operations that are not local can succeed.
+    /// Whether this replica can get operations committed. Local writes, which a datacenter answers
+    /// without the home, do not depend on this.
     pub fn has_quorum(&self) -> bool {
         self.view().has_quorum()
     }
 
-    /// What coordinators need to know when they choose a replica.
+    /// Whether this replica serves requests through a leader. Engines use this to choose the
+    /// replica for a client's request.
     pub fn state(&self) -> OrderState {
         match self.life {
             Life::Off | Life::Ended(..) => OrderState::Off,
@@ -97,7 +99,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             Role::Leader(_) => false,
             _ if self.life.has_salvaged_values(&self.role) => true,
             Role::Follower(_) => !self.lag.is_in_sync(self.now),
-            // While the whole datacenter is cut off, every reader answers with what it has.
+            // Outside the home, count as lagging only if a peer is in sync. While the whole
+            // datacenter is cut off, every replica answers with the data that it has.
             Role::Reader(_) => {
                 !self.lag.is_in_sync(self.now)
                     && self
@@ -139,7 +142,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.losses.report("")
     }
 
-    /// The store's position, plus the last confirmed entry if the store has not executed it yet.
+    /// Returns the store's log position. If the store has not executed the last confirmed entry
+    /// yet, the position also has that entry's index.
     pub fn received(&self) -> Option<OrderPosition> {
         Some(OrderPosition {
             confirmed: self.is_ahead_of_store().then(|| self.driver.confirmed()),
@@ -158,18 +162,20 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.pending.reads().answered()
     }
 
-    /// When to call [`advance`](Self::advance) so that the store gets the entries that are being
-    /// batched. The time is a [`Now::since_start`].
+    /// When to call [`advance`](Self::advance) next, so that the store gets the confirmed entries
+    /// that are being collected into a batch. The time is a [`Now::since_start`].
     pub fn collects_until(&self) -> Option<Duration> {
         self.driver.collects_until()
     }
 
-    /// The committed entries; `None` outside the order, and before its first commit.
+    /// Gives access to the committed entries. `None` if the replica has no log, or nothing has
+    /// committed yet.
     pub fn reader(&self) -> Option<LogReader<'_>> {
         LogReader::of(self.life.log()?)
     }
 
-    /// The index of the last entry that an answer may have come from, and the commit index.
+    /// Returns the index of the last entry from which this replica may have answered a client, and
+    /// the commit index.
     pub fn executed_and_committed(&self) -> Option<(u64, u64)> {
         Some((
             self.driver.confirmed().0,
@@ -177,9 +183,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         ))
     }
 
-    /// The entries that this replica has confirmed, with the starts of the last `terms` terms;
-    /// `None` outside the order. Call this directly after [`advance`](Self::advance) to learn which
-    /// entries that turn's answers have come from.
+    /// Describes the entries that this replica has confirmed, and where its last `terms` terms
+    /// began. `None` if the replica has no log. Call this directly after [`advance`](Self::advance)
+    /// to learn which entries the answers of that call have come from.
     pub fn holding(&self, terms: usize) -> Option<Holding> {
         self.holding_at(self.driver.confirmed(), terms)
     }
@@ -229,8 +235,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             || !self.view().is_followed_by_majority()
     }
 
-    /// Whether the process may exit: no follower waits for entries, the store has all entries, and
-    /// a successor has got this replica's vote.
+    /// Whether the process may exit. The replica must have given up any leadership, and its
+    /// successor must lead. The store must have executed all entries, all state must be saved, and
+    /// all local writes must be answered. A replica whose store hangs may always exit.
     pub fn is_at_rest(&self) -> bool {
         let view = self.view();
         let is_done = self.life.log().is_none_or(|log| view.applied == log.last());
@@ -242,7 +249,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             || view.health.is_stuck
     }
 
-    /// The report of this replica, which is in `rack`. The host fills in `obstacle`, `dropped` and `misses_token`.
+    /// Returns the status report of this replica, which is in `rack`. The caller fills in the
+    /// fields `obstacle`, `dropped` and `misses_token`.
     pub fn facts(&self, rack: &str) -> OrderFacts {
         let mut facts = report::facts(
             &self.view(),
@@ -257,7 +265,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         facts
     }
 
-    /// See [`OrderFacts::dropped`]. `answers` says whether the host gets answers from a peer.
+    /// Whether most other voters have removed this node from their peers (see
+    /// [`OrderFacts::dropped`]). `answers` says whether a peer answers this engine's requests.
     pub fn is_dropped(&self, answers: impl Fn(PeerId) -> bool) -> bool {
         report::is_dropped(&self.view(), answers)
     }

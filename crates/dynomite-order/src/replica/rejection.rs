@@ -1,5 +1,5 @@
-//! What a replica and its leader do when the replica's store has rejected an effect. See
-//! [`rejection`](crate::rejection) for the design.
+//! Repairs a replica's keys after its store has rejected a replicated command. This module has the
+//! steps of both the replica and its leader. See [`rejection`](crate::rejection) for the design.
 
 use bytes::Bytes;
 
@@ -19,7 +19,8 @@ use crate::state::Role;
 use crate::store::{Dialect as _, Store, StorePhase};
 
 impl<S: Store, E: Extension<S>> Replica<S, E> {
-    /// Whether this request uses a key whose value in the store may be wrong.
+    /// Whether this request uses a key whose value may be wrong, because the store has rejected a
+    /// replicated command.
     pub fn doubts(&self, payload: &Bytes) -> bool {
         self.driver.damage().is_some_and(|damage| {
             let keys = S::Dialect::keys(payload);
@@ -28,15 +29,15 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
     }
 
     pub(super) fn handle_rejection(&mut self) {
-        // Invalidate the applied position, which wrongly claims that the store has the rejected
-        // effect.
+        // Invalidate the log position that is saved in the store, because it wrongly claims that
+        // the store has executed the rejected command.
         self.change_data_id(0);
         let Some(log) = self.life.log() else { return };
         match self.store().phase() {
             StorePhase::Following => {}
-            // The next event reports the store as lost.
+            // Only record the failure, because the store's next event reports the store as lost.
             StorePhase::Detached => return self.note_failed_repair(),
-            // The rejection concerns data from before the current log.
+            // Ignore the rejection, because it concerns data from before the current log.
             _ => return,
         }
         if let Err(why) = self.driver.note_rejection(self.now, log) {
@@ -55,19 +56,20 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             .note_failed_repair(self.group.newest_store_rank().max(remote));
     }
 
-    /// Abandons the repair. Only a full copy can fix the store.
+    /// Stops trying to repair single keys. Only a full copy can then fix the store.
     fn give_up_repair(&mut self, why: &str) {
         self.note_failed_repair();
         let why = format!("it has rejected an effect of the leader's store, and {why}");
         self.lose_store(&why, false);
     }
 
-    /// Takes the next step towards the repair of a damaged store.
+    /// Takes the next step to repair the keys of a store that has rejected a replicated command.
     pub(super) fn advance_repair(&mut self) {
         let (Some(damage), Some(log)) = (self.driver.damage(), self.life.log()) else {
             return;
         };
-        // An idle store has reported all its rejections.
+        // Take each step only when the store is idle, because only then has it reported all its
+        // rejections.
         let is_idle = self.store().is_idle();
         match (damage.stage(), log.repair_of(damage.span())) {
             (Stage::Asking(_), None) => self.ask_for_repair(is_idle),
@@ -78,8 +80,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             }
             (Stage::Repairing, _) if is_idle => {
                 self.driver.finish_repair();
-                // Use a new data id, because files that were saved during the repair have an
-                // applied position that their data does not match.
+                // Use a new id for the store's data, so that files saved during the key repair are
+                // not trusted after a restart. Their log position does not match their data.
                 let data_id = self.incarnation.unique();
                 self.change_data_id(data_id);
                 self.must_review = true;
@@ -95,9 +97,10 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if self.lag.is_too_far() || is_stranded || self.life.log().is_some_and(Log::has_ended) {
             self.give_up_repair("no leader has the affected entries");
         } else if awaits_join && epoch::mandate(&view).is_none() {
-            // A replica with a damaged store cannot join a leader. A former reader that has not
-            // read the old home's seal must not salvage either. Its shortened log could end in an
-            // earlier epoch of its own datacenter, which would let it campaign.
+            // Give up, because a replica with wrong keys cannot join the new leader. Nor may it
+            // truncate its log and keep its own values, as it has not read the old home's final
+            // entry. The shortened log could end in a term in which its own datacenter was the
+            // home, which would let it campaign.
             self.give_up_repair("its datacenter has become the home before the repair");
         } else if let Some((leader, status)) = self.repairing_leader() {
             if !status.repairs_rejections {
@@ -112,8 +115,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 return;
             }
             if self.keeps_confirmed_entries() {
-                // A replica with a damaged store cannot join the new leader. That leader has the
-                // confirmed entries, so a full copy loses nothing.
+                // Make a full copy, because a replica with wrong keys cannot join the new leader.
+                // That leader has the confirmed entries, so the copy loses nothing.
                 if awaits_join {
                     return self.give_up_repair("the leader has changed before the repair");
                 }
@@ -138,14 +141,14 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Whether this replica has entries that it confirmed on receipt. A commit may have counted
-    /// them, so a salvage must not drop them.
+    /// Whether this replica has confirmed entries that its store has not executed. A commit may
+    /// have counted these confirmations, so the entries must not be dropped.
     fn keeps_confirmed_entries(&self) -> bool {
         self.is_ahead_of_store() && self.protections.has(Protection::ConfirmedEntries)
     }
 
-    /// Whether no replica can have the right values any more. A replica with those values would
-    /// have become leader by now.
+    /// Whether no replica can have the right values for the damaged keys any more. A replica with
+    /// those values would have become leader by now.
     fn is_beyond_repair(&self) -> bool {
         let is_spent = |peer: &Peer| {
             let status = peer.heard();
@@ -156,8 +159,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             && self.group.peers().all(is_spent)
     }
 
-    /// The leader to ask for a repair: the leader that this replica has joined, or the home's
-    /// leader for a reader.
+    /// Returns the leader to ask for the right values of the damaged keys. It is the leader that
+    /// this replica has joined or, outside the home, the home's leader.
     fn repairing_leader(&self) -> Option<(Recipient, &Status)> {
         if self.role.reader().is_some() {
             let (caller, _) = reading::leader(&self.view())?;
@@ -178,7 +181,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
 
     pub(super) fn handle_repair_request(&mut self, sender: Recipient, request: RepairRequest) {
         match &mut self.role {
-            // The log takes no writes once it is sealed for a switchover.
+            // Refuse, because the log is closed for a planned change of home, and accepts no more
+            // writes.
             Role::Leader(leader) if leader.term().heir().is_some() => {
                 self.out.send_to(sender, Body::RepairRefused(request));
             }
@@ -193,8 +197,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Passes the values that the store has read to the salvage, merge or repair that has requested
-    /// them.
+    /// Passes key values that the store has read to the task that has requested them. That task
+    /// either keeps a damaged store's own values (a salvage), merges this replica's writes at the
+    /// leader, or repairs a follower's keys.
     pub(super) fn handle_dump(&mut self, ticket: u64, values: Option<Bytes>) {
         if self.driver.damage().map(Damage::stage) == Some(Stage::Salvaging(ticket)) {
             return match values {
@@ -212,9 +217,10 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Replaces the entries in doubt, and all later entries, by one entry of an unelected term with
-    /// the store's `values`. If those entries were confirmed, they stay and the new entry follows
-    /// them, so only the rejected effect is lost.
+    /// Makes the log match a store that has rejected a command, when no leader can repair the
+    /// store. Replaces the entries that the store may have rejected, and all later entries, with
+    /// one uncommitted entry that holds the store's `values`. If those entries were confirmed, they
+    /// stay and the new entry follows them, so only the rejected command is lost.
     fn salvage(&mut self, values: Bytes) {
         self.step_down();
         let keeps_entries = self.keeps_confirmed_entries();
@@ -228,8 +234,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if keeps_entries {
             span.after = span.last;
         }
-        // The dropped entries' requests may have taken effect. So they fail with an unknown
-        // outcome, and are not executed again.
+        // Fail the dropped entries' requests with an unknown outcome. They may have taken effect,
+        // so they must not be executed again.
         let mut ids = last_ids(log.within(span));
         if !self.protections.has(Protection::SalvagedIds) {
             ids.clear();

@@ -1,5 +1,5 @@
-//! The path of an operation, in order: to the leader, through its store into the log, to the followers
-//! and their stores, and back as an answer.
+//! Carries an operation to the leader, through the leader's store into the log, to the followers
+//! and their stores, and back as an answer. The methods appear in that sequence.
 
 use bytes::Bytes;
 use dynomite_protocol::home::Tally;
@@ -24,14 +24,16 @@ use crate::volume::Volume;
 
 impl<S: Store, E: Extension<S>> Replica<S, E> {
     /// Accepts an operation, which ends in an [`Output::Reply`](crate::Output::Reply) or times out
-    /// without a reply. A coordinator that fails over to another replica must submit all its
-    /// unanswered operations again, in order, except [local](Operation::local) writes.
+    /// without a reply. An engine that fails over to another replica must submit all its unanswered
+    /// operations again, in order, except [local](Operation::local) writes.
     pub fn submit(&mut self, waiter: Waiter, mut operation: Operation) {
-        // Only the leader has the right value of a damaged key.
+        // Send the read to the leader if this store may have rejected a write to its key, because
+        // only the leader then has the right value.
         if operation.local && !operation.write && self.doubts(&operation.payload) {
             operation.local = false;
         }
-        // A connection may have chosen its consistency level before the ring became durable.
+        // In a ring that syncs writes to disk, every write needs a quorum. Enforce that here,
+        // because a connection may have chosen its consistency level before that setting changed.
         operation.quorum |= operation.write && self.config.is_durable();
         let new = Submission {
             waiter,
@@ -47,23 +49,24 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Drops a coordinator's operations when it sends a classical (leaderless) write, which shows
-    /// that it has taken them all back. Some may have arrived after the last
-    /// [`Reply::Returned`](crate::Reply::Returned) was sent, and would be executed again when the
-    /// order begins.
+    /// Drops an engine's queued operations when that engine sends a leaderless (*classical*) write.
+    /// Such a write shows that the engine has withdrawn them all. Some may have arrived after the
+    /// last [`Reply::Returned`](crate::Reply::Returned) was sent. They would otherwise be executed
+    /// again when leader-based replication starts.
     pub fn note_classical_write(&mut self, waiter: Waiter) {
         if !self.pending.is_empty() && !self.holds_store() {
             self.pending.forget_coordinator(waiter);
         }
     }
 
-    /// Decides whether follower reads are allowed now, and records which keys the new entries have
-    /// written.
+    /// Decides whether this follower may now answer quorum reads from its own store, and records
+    /// which keys the new entries have written.
     pub(super) fn review_rack_reads(&mut self) {
         if !self.pending.has_rack_reads() {
             return;
         }
-        // While a range moves, only the leader knows which keys belong to this group.
+        // Leave all reads to the leader during a rescale, because only the leader then knows which
+        // keys belong to this token.
         let attempt = rack_reads::attempt(&self.view()).filter(|_| !self.layout.keys_may_move());
         self.pending.allow_rack_reads(attempt, self.protections);
         if let Some(log) = self.life.log().filter(|_| attempt.is_some()) {
@@ -102,7 +105,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Gives the leader's store its next batch, which comes back in [`log_batch`](Self::log_batch).
+    /// Sends the leader's store its next batch of requests. The results arrive in
+    /// [`log_batch`](Self::log_batch).
     pub(super) fn execute(&mut self) {
         let view = self.view();
         let has_substitute = handover::successor(&view).is_some();
@@ -124,7 +128,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         let is_open = !leader.is_resigning()
             && !log.has_ended()
             && driver.store().phase() == StorePhase::Leading;
-        // Snapshots (cuts) and repairs need an idle store, so they go before further operations.
+        // Hold further operations back while a snapshot (cut) or a key repair is waiting, because
+        // both need an idle store.
         if !is_open
             || driver.waiting_cuts() > 0
             || !leader.prepare_repairs(
@@ -162,15 +167,17 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Whether a new leader must wait so that expired data does not reappear. A read at the
-    /// previous leader may have seen data as expired that the store only hides and does not delete.
-    /// A leader whose clock is behind waits until that data has expired by its own clock too.
+    /// Whether a new leader must wait so that expired data does not reappear. Some stores only hide
+    /// expired data, without deleting it. A read at the previous leader may have seen that data as
+    /// expired. So a leader whose clock is behind waits until the data has expired by its own clock
+    /// too.
     fn could_revive_expired_data(&self) -> bool {
         self.now.since_start < self.log_time && self.store().hides_expired_data()
     }
 
-    /// Updates `log_time` when entries arrive. Each quorum read has an entry, which arrives after
-    /// the read. Any peer may have written it, so assume the clock that is furthest ahead.
+    /// Updates `log_time`, the time until which this replica would wait as a new leader so that
+    /// expired data does not reappear. Each quorum read has an entry, which arrives after the read.
+    /// Any peer may have written that entry, so this assumes the clock that is furthest ahead.
     fn note_log_time(&mut self) {
         let channels = self
             .remotes
@@ -181,8 +188,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.log_time = self.log_time.max(self.now.since_start + lead);
     }
 
-    /// Answers the read index requests. In a large group the read index is the next entry, so an
-    /// idle leader appends an entry for it.
+    /// Answers the followers' requests for a Raft read index. With more than three voters the read
+    /// index is the next entry, so an idle leader appends an entry for it.
     fn give_read_index(&mut self) {
         let (Role::Leader(leader), last) = (&mut self.role, self.life.last()) else {
             return;
@@ -251,7 +258,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Appends an entry for a batch that the store has replayed in a merge.
+    /// Appends an entry for writes that the leader's store has replayed from a joining replica's
+    /// log, for example after a partition.
     fn log_repetition(&mut self, effects: Bytes, repetition: Repetition) {
         let unknown = S::Dialect::error(Failure::UnknownOutcome);
         let (entry, writes) = repetition.into_entry(effects, &unknown);
@@ -261,7 +269,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
         let tally = self.tally().filter(|_| !entry.effects.is_empty());
         self.write_entry(entry, tally);
-        // The joining replica discards these writes, so this log may have the only copy.
+        // Count the writes as acknowledged but uncommitted. The joining replica discards them, so
+        // this log may have the only copy.
         if let Some(log) = self.life.log_mut() {
             log.acknowledge(log.last(), writes);
         }
@@ -349,9 +358,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         true
     }
 
-    /// Appends an empty entry with a timestamp, which shows the archive that nothing was written
-    /// until now. Call this only while the leader may execute requests: to the consensus, the entry
-    /// is then the same as the entry of a read.
+    /// Appends an empty entry with a timestamp, which tells point-in-time recovery that nothing was
+    /// written until now. Call this only while the leader may execute requests, because the
+    /// consensus treats the entry like the entry of a read.
     fn stamp_idle_log(&mut self) {
         if self.layout.is_stamp_due(self.now, &self.config)
             && self.store().is_idle()
@@ -362,8 +371,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
     }
 
     pub(super) fn take_receipts(&mut self) {
-        // A move of keys between groups, and local writes, expect every answered write to be in the
-        // store.
+        // Do not confirm entries before the store has executed them during a rescale, or with local
+        // writes. Both expect every answered write to be in the store.
         let is_free = !self.layout.keys_may_move() && self.extension.is_none();
         let term = receipts::term(&self.view()).filter(|_| is_free);
         if let Some(log) = self.life.log() {
@@ -371,9 +380,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Reports that a client reads the store directly. The next turn sends the store all confirmed
-    /// entries, and for a while further entries are confirmed only after the store has executed
-    /// them.
+    /// Reports that a client reads the store directly, without the leader. The next `advance` sends
+    /// the store all confirmed entries. For a while, further entries are confirmed only after the
+    /// store has executed them.
     pub fn note_direct_read(&mut self) {
         self.driver.interrupt_receipts(self.life.last());
     }
@@ -420,8 +429,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         follower.confirm(confirmed, &self.group, &mut self.out);
     }
 
-    /// Uses the followers' confirmations to advance the commit index and to admit restarted
-    /// replicas.
+    /// Uses the followers' confirmations to advance the commit index, and to let restarted replicas
+    /// count towards a majority again.
     pub(super) fn commit(&mut self) {
         let (Some(leader), Some(log)) = (self.role.elected_leader(), self.life.log_mut()) else {
             return;

@@ -1,4 +1,5 @@
-//! What a replica does so that a restart costs little: it keeps its volume up to date, and resumes from it.
+//! Keeps a replica's state on its volume up to date, and continues from that state after a restart,
+//! so that the restart needs no full copy.
 
 use bytes::Bytes;
 use dynomite_protocol::applied_position::AppliedPosition;
@@ -18,7 +19,8 @@ use crate::store::{Store, StorePhase};
 use crate::volume::Volume;
 
 impl<S: Store, E: Extension<S>> Replica<S, E> {
-    /// Gives a new replica a volume, before any other input. `hard_state` is empty if the volume has none.
+    /// Gives a new replica a volume. Call this before any other input. `hard_state` is the saved
+    /// Raft state, or empty if the volume has none.
     pub fn open_volume(&mut self, hard_state: Bytes) {
         let volume = Volume::open(hard_state);
         let saved = volume.hard_state().saved();
@@ -67,8 +69,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Continues the count of writes from before the restart. The backlog with that count may be
-    /// read before or after the store resumes.
+    /// Continues the running count of writes from before the restart. Called twice, because the log
+    /// files with that count may be read before or after the store has loaded its files.
     fn continue_tally(&mut self) {
         if let Some(log) = self.life.log_mut() {
             log.continue_tally(&self.observations.former());
@@ -94,9 +96,10 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// In a durable ring, increases the hard state's serial while the log grows, and saves the
-    /// peers' serials. A restarted replica with complete files counts at once, so peers must be
-    /// able to detect a stale volume, even after all replicas were down.
+    /// In a ring that syncs writes to disk, increases the version number (serial) of the saved Raft
+    /// state while the log grows. Also saves the peers' serials. There, a restarted replica with
+    /// complete files counts towards a majority at once. So peers must be able to detect a stale
+    /// volume, even after all replicas were down.
     pub(super) fn renew_serials(&mut self) {
         let (Some(volume), Some(desired)) = (&mut self.volume, self.config.desired) else {
             return;
@@ -112,21 +115,23 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// See [`durability::awaits_position`].
+    /// Whether replication must wait until the store has saved its log position on the volume. See
+    /// [`durability::awaits_position`].
     pub(super) fn awaits_position(&self) -> bool {
         self.config.is_durable() && durability::awaits_position(&self.view(), &self.driver)
     }
 
-    /// From now on, only applied positions with this data id are valid. With 0, no position is
-    /// valid.
+    /// Sets the id of the store's current data. From now on, a log position that is saved in the
+    /// store is valid only if it has this id. With 0, no position is valid.
     pub(super) fn set_data_id(&mut self, data_id: u64) {
         if let Some(volume) = &mut self.volume {
             volume.set_data_id(data_id);
         }
     }
 
-    /// Checks for a stale volume. A peer has seen hard state serials up to `known` from earlier
-    /// incarnations of this replica.
+    /// Checks whether the volume is stale, for example a restored snapshot. `known` is the highest
+    /// version number (serial) of this replica's saved Raft state that a peer has seen before the
+    /// restart.
     pub(super) fn check_hard_state(&mut self, known: u64) {
         if let Some(volume) = &mut self.volume
             && volume.is_exposed_by(known)
@@ -136,8 +141,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 "the volume is stale, with older votes than a peer has seen: this replica awaits its admission"
             );
             self.admission = Admission::Awaited;
-            // Saved peer serials show that the ring is durable. The settings cannot tell yet,
-            // because they may arrive after the first heartbeat.
+            // In a ring that syncs writes to disk, distrust the store's files too. Only such a ring
+            // saves its peers' serials, so check for those. The settings cannot tell yet, because
+            // they may arrive after the first heartbeat.
             if !volume.hard_state().peers().is_empty() {
                 self.set_data_id(0);
                 if self.life.log().is_some() {
@@ -147,7 +153,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Records that the other replicas have admitted this replica, whatever it has forgotten.
+    /// Records that the other replicas have let this replica count towards a majority again,
+    /// whatever it has forgotten.
     pub(super) fn note_admission(&mut self) {
         if durability::awaits_files(&self.view()) {
             return;
@@ -158,9 +165,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Resumes from the applied position in the store; [`facts`](Self::facts) reports the progress.
-    /// The replica must be on standby, and only this node's engines may have changed the store
-    /// since that position was saved.
+    /// Starts to catch up from the log position that is saved in the store, instead of making a
+    /// full copy. [`facts`](Self::facts) reports the progress. The node must not be serving, and
+    /// only this node's engines may have changed the store since that position was saved.
     pub fn resume(&mut self) {
         self.drop_log();
         if self.view().saves_position() {
@@ -182,7 +189,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             .ok_or(Refusal::NoPosition);
         self.resume = match found.and_then(|it| durability::usable(&self.view(), it)) {
             Err(why) => Resume::Refused(why),
-            // The host calls `resume` again later.
+            // A former leader must first hear from a peer, which can detect a stale volume. The
+            // engine calls `resume` again later.
             Ok(found) if durability::awaits_witness(&self.view(), &found) => Resume::Off,
             Ok(found) => {
                 let position = durability::resumed_at(&found, self.incarnation.unique());
@@ -215,8 +223,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         };
     }
 
-    /// Appends the entries of the kept log that the store's files do not include. No other running
-    /// replica may have them.
+    /// Appends the entries of `kept` that the store's files do not include. `kept` is the log from
+    /// before the store died. No other running replica may have those entries.
     fn continue_with(&mut self, kept: &Log, files: Cursor) {
         if kept.history() == files.history
             && kept.reaches(files.entry)
@@ -242,8 +250,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             && self.store().phase() == StorePhase::Following
     }
 
-    /// Requests the next entries from a peer's backlog, once the store has executed the previous
-    /// entries.
+    /// Requests the next missing entries from a peer's log files (its backlog), once the store has
+    /// executed the previous entries.
     pub(super) fn fetch(&mut self) {
         if self.backfills()
             && let Some(log) = self.life.log()

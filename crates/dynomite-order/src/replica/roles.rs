@@ -1,4 +1,4 @@
-//! How a replica becomes a leader or a follower: the transitions of [`Role`].
+//! Makes a replica a leader or a follower. These are the transitions of [`Role`].
 
 use bytes::Bytes;
 use dynomite_protocol::order::{EntryId, LossCause, Term};
@@ -18,8 +18,8 @@ use crate::state::{Admission, Role};
 use crate::store::{Store, StorePhase};
 
 impl<S: Store, E: Extension<S>> Replica<S, E> {
-    /// Evaluates the rules for roles in sequence, and carries out each decision before it evaluates
-    /// the next rule.
+    /// Decides whether this replica should vote, follow, campaign, lead or step down. It carries
+    /// out each decision before it evaluates the next rule.
     pub(super) fn review_roles(&mut self) {
         if !std::mem::take(&mut self.must_review) || self.election.has_shut_down() {
             return;
@@ -33,7 +33,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
         if self.life.is_lost() && election::is_last_with_data(&self.view()) {
             tracing::warn!("no other replica has data: the order begins again with this store");
-            // The other replicas may have had commits that this store lacks.
+            // Record a possible loss, because the other replicas may have had commits that this
+            // store is missing.
             if self.group.size() > 1 {
                 self.note_loss(LossCause::GivenUp, 0);
             }
@@ -52,9 +53,10 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         // entry of term 4 after its vote in term 5, and the winner of term 5 would lack a committed entry.
         if let Some(term) = election::vote(&self.view()) {
             self.election.vote(term);
-            // In a durable ring, a replica whose files have all its confirmed entries votes with a
-            // complete log, even if no peer has checked its serial yet. So the vote does not delay
-            // its admission.
+            // Normally a vote delays the time at which a restarted replica counts towards a
+            // majority. Skip that if the ring syncs writes to disk and this replica's files have
+            // all its confirmed entries. It then votes with a complete log, even if no peer has
+            // checked yet that its volume is current.
             if !(self.view().recovers_from_disk() && admission::has_paid_debt(&self.view())) {
                 self.admission.note_vote();
             }
@@ -62,8 +64,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if election::is_superseded(&self.view()) {
             self.step_down();
         }
-        // Stop announcing a successor once there is a leader. A former leader on standby follows
-        // nobody, and its stale choice could override the next leader's choice.
+        // Stop announcing a successor once there is a leader. A former leader that is not serving
+        // follows nobody, and its stale choice could override the next leader's choice.
         if self.view().hears_leader() {
             self.election.name_successor(None);
         }
@@ -76,8 +78,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if let Some(term) = election::candidacy(&self.view()) {
             tracing::info!(term = term.election(), "this replica asks for votes");
             self.election.campaign(term);
-            // A single replica wins at once. Count the term now, so that it does not step down
-            // again before the backoff lets it campaign.
+            // Count the new term for the election backoff now, because a single replica wins at
+            // once. Otherwise it would step down again before the backoff lets it campaign.
             self.election.count_term();
             if self.role.follower().is_some() {
                 self.step_down();
@@ -109,7 +111,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
     fn review_handover(&mut self) {
         let view = self.view();
         let is_due = handover::is_due(&view);
-        // A ring with a single rack uses the order only during a rescale.
+        // Before leader-based replication ends, also wait for clients that use `WATCH`. It ends
+        // regularly in a ring with a single rack, which uses it only during a rescale.
         let ends_order = self.config.desired.is_none() && self.group.size() == 1 && !is_due;
         let may_wait =
             (is_due && handover::is_planned(&view) || ends_order) && self.store().has_watches();
@@ -121,8 +124,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Asks a follower for entries from before the start of this leader's log, if a merge needs
-    /// them.
+    /// Asks a follower for entries from before the start of this leader's log, if the leader needs
+    /// them to merge a joining replica's writes.
     fn borrow_entries(&mut self) {
         let loan = merging::loan(&self.view()).and_then(|(lender, span)| {
             let status = lender.heard()?;
@@ -168,8 +171,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
         self.election.end_candidacy();
         self.lag.note_elected_leader();
-        // The winner is admitted, because its voters meet the same condition as the replicas that
-        // admit a follower.
+        // The winner counts towards a majority at once, even after a restart. Its voters meet the
+        // same condition as the replicas that readmit a restarted follower.
         self.note_admission();
         self.lead(term, founders);
         self.write_empty_entry();
@@ -199,8 +202,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             Role::Follower(_) | Role::Reader(_) => {}
         }
         self.election.note_leader_gone();
-        // If the leader has ended the order, the log shows all that it has executed, so no request
-        // is in doubt.
+        // Treat the outcome of the forwarded requests as unknown, unless the leader has switched
+        // leader-based replication off. In that case the log shows all that the leader has
+        // executed.
         if !self.life.log().is_some_and(Log::has_ended) {
             self.pending.note_leader_gone();
         }
@@ -223,8 +227,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Sends the leader a `Join`, once the store is a follower and has executed this replica's
-    /// whole log.
+    /// Asks the leader to start replicating to this replica (a `Join`). It first waits until the
+    /// store is in follower mode and has executed this replica's whole log.
     pub(super) fn join_leader(&mut self) {
         if !self.role.follower().is_some_and(Follower::must_join)
             || self.store().phase() != StorePhase::Following
@@ -253,7 +257,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             self.must_review = true;
             return;
         };
-        // A full copy will follow the merge, so the leader need not read any values.
+        // Ask for no key values if the diverged entries change a definition, such as a search
+        // index. That cannot be undone, so this replica will make a full copy anyway.
         if repair::has_definition(format, log.after(common.number)) {
             keys.clear();
         }
@@ -274,7 +279,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         follower.join(self.now, join, &mut self.out);
     }
 
-    /// Passes the values that the store has read to the leader, if its merge waits for them.
+    /// Sends the leader the key values that the store has read, if the leader still needs them to
+    /// merge this replica's writes.
     pub(super) fn send_values(&mut self, attempt: Attempt, values: Option<Bytes>) {
         if let Some(follower) = self.role.follower()
             && follower.awaits_welcome(attempt).is_some()
@@ -302,7 +308,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                 "an uncommitted change of an index cannot be undone: the store needs a copy"
             );
             self.lag.give_up_repair(follower.term());
-            // Nothing is merged once the log is sealed for a switchover.
+            // Record that the leader has merged this replica's writes, unless its log is closed for
+            // a planned change of home. Such a leader merges nothing.
             if follower.term().heir().is_none() {
                 self.lag.note_merge(log.position().entry());
             }
@@ -321,8 +328,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             return;
         };
         log.learn_ids(self.now.since_start, &welcome.origins);
-        // A leader that was just copied itself sends no request ids, and reports its store as not
-        // `fit`.
+        // Trust an empty list of request ids only if the leader knows all ids. A leader that has
+        // just made a full copy sends none, and reports its store as not `fit`.
         let knows_ids = self.group[from]
             .status()
             .is_some_and(|it| it.state.store.fit || it.state.has_own_data);
@@ -337,8 +344,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
     }
 
-    /// Replaces the uncommitted suffix in the log and in the store in one step. See [`repair`] for
-    /// the reason.
+    /// Replaces the entries after `common` with the leader's entries, and gives their keys the
+    /// leader's values. The log and the store change in one step; see [`repair`] for the reason.
     fn replace_suffix(&mut self, common: EntryId, welcome: Welcome, clock_shift: i64) {
         let Some(log) = self.life.log_mut() else {
             return;

@@ -1,4 +1,5 @@
-//! What a replica reports on the other datacenters. No decision of the order depends on it.
+//! Builds a replica's status report on the other datacenters. No decision of the consensus depends
+//! on it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -41,7 +42,7 @@ impl Observations {
         self.former = Some(position);
     }
 
-    /// Records the tally (running count of writes) at the end of the backlog from before the
+    /// Records the tally (running count of writes) that the log files on the volume had before the
     /// restart.
     pub(crate) fn note_backlog(&mut self, history: u64, tally: Tally) {
         self.former.get_or_insert(OrderPosition {
@@ -51,8 +52,9 @@ impl Observations {
         });
     }
 
-    /// The end of the previous log. A new log continues its count of writes, so that after an
-    /// outage a home still knows how many writes it has not delivered.
+    /// Returns the last position of the previous log. A new log continues that position's count of
+    /// writes, so that after an outage a home still knows how many writes other datacenters are
+    /// missing.
     pub(crate) fn former(&self) -> OrderPosition {
         self.former.unwrap_or_default()
     }
@@ -77,6 +79,7 @@ impl Observations {
         }
         for seen in self.by_name.values_mut() {
             seen.store_rank = oldest_store(view, seen.id).unwrap_or(seen.store_rank);
+            // Trust the lag only if the information is current or is about a follower of the home.
             // During a partition, only the home can know that the other side has missed no write.
             let is_known = seen.at == view.now.since_start || seen.id != epoch::in_force(view).home;
             if is_known && lag(view, seen).is_some_and(|it| it.writes == 0) {
@@ -90,8 +93,9 @@ impl Observations {
         let (own, home, known) = (self.own(view)?, home_position(view)?, epoch::in_force(view));
         let (is_related, own, home) = (own.history == home.history, own.tally, home.tally);
         if is_related && home.fork < own.fork && own.fork < known.start().counter {
-            // This data descends from a forced promotion that the current home has overruled with a
-            // higher epoch.
+            // This data comes from a datacenter that was made the home by force, and was then
+            // overruled by the current home. So all writes since that forced change are missing at
+            // the home.
             return Some((known, own.writes.saturating_sub(own.fork_writes)));
         }
         let epoch = Term {
@@ -108,12 +112,13 @@ impl Observations {
                 || own.history == 0
                 || home_position(view).is_some_and(|home| home.history != own.history)
         });
-        // Data that any promotion has left behind counts, even with a count of 0: a second
-        // promotion resets that count.
+        // Data that a forced change of home has left behind counts even if its count of writes is
+        // 0, because a second forced change resets that count.
         is_unrelated || self.writes_past_fork(view).is_some()
     }
 
-    /// The name of the current home, if the settings or a channel have supplied it.
+    /// Returns the name of the current home, if the settings or a connection to that datacenter
+    /// have supplied it.
     pub(crate) fn name_of_home(&self, view: &View) -> Option<String> {
         let (known, desired) = (epoch::in_force(view), view.home()?);
         let seen = self.by_name.iter().find(|(_, it)| it.id == known.home);

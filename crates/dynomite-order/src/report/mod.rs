@@ -1,4 +1,5 @@
-//! A replica's facts for the admin port. No decision of the order depends on them.
+//! Builds the status report that the engine's admin port serves for a replica. No decision of the
+//! consensus depends on it.
 
 mod datacenters;
 
@@ -15,8 +16,8 @@ use crate::state::Role;
 use crate::store::Store;
 use crate::view::View;
 
-/// Ticks without a message after which a peer that still answers our requests must have removed
-/// this node from its peers. Otherwise it would send something: an engine probes its token's
+/// A peer may answer this node's requests, but send no messages of its own. After this many ticks,
+/// that peer must have removed this node from its peers, because an engine probes its token's
 /// replicas every second.
 const DROPPED_THRESHOLD_TICKS: u32 = 5 * SECOND;
 
@@ -53,7 +54,8 @@ pub(crate) fn facts(
         cannot_repeat: driver.recovery().cannot_repeat(),
         rejections: driver.recovery().rejections(),
         apart: view.lag.is_apart() && merging::lender(view).is_none(),
-        // Without the order, clock offsets are not measured, so the last value would be stale.
+        // Report 0 without leader-based replication, because clock offsets are then not measured
+        // and the last value would be stale.
         clock_ahead_ms: if is_ordered {
             view.group.clock_ahead()
         } else {
@@ -81,7 +83,8 @@ pub(crate) fn facts(
 
 fn voting_racks(view: &View, own: &str) -> Option<Vec<String>> {
     let leader = view.role.leader()?;
-    // A follower joins only once its vote is saved.
+    // Leave out a peer that is still saving its vote, because a follower joins only once its vote
+    // is saved.
     let awaits_volume = |peer: &Peer| {
         peer.heard().is_some_and(|it| it.state.volume.saving)
             && leader.progress(peer.id()).is_none()
@@ -106,9 +109,10 @@ fn unheard_seconds(group: &Group) -> Option<u64> {
     missing.map(|ticks| u64::from(ticks / SECOND)).min()
 }
 
-/// Whether most other voters have removed this node from their peers: they answer it, but send it
-/// nothing. A replica that answers this node can also receive from it. So two replicas never blame
-/// each other, and the replicas of a token are never all dropped.
+/// Whether most other voters have removed this node from their peers. Such a voter answers this
+/// node's requests, but sends no messages of its own. A replica that answers this node can also
+/// receive from it. So two replicas never blame each other, and the replicas of a token are never
+/// all dropped.
 pub(crate) fn is_dropped(view: &View, answers: impl Fn(PeerId) -> bool) -> bool {
     let voters = || view.group.voters();
     let ignores = |peer: &&Peer| {

@@ -1,4 +1,5 @@
-//! Answers that bypass the log, and go only to the replica that has asked.
+//! Decides which answers go into the log, and which are *direct*: sent only to the replica that has
+//! forwarded the request.
 //!
 //! An answer in the log survives its leader, but every replica must receive and keep it. A read can
 //! be executed again, so its answer is always direct. The answer of a write is direct only if it
@@ -17,9 +18,9 @@ use crate::message::{Body, DirectAnswer};
 use crate::output::Outbox;
 use crate::store::{Dialect, Failure, Requester};
 
-/// Sends the direct answers of the batch that becomes the log's next entry. Returns the answers for
-/// that entry, and the total size of the direct answers. `leader` is `None` if this replica no
-/// longer leads.
+/// Splits the answers of the batch that becomes the log's next entry. Sends the direct answers,
+/// which bypass the log, to their replicas. Returns the answers for the entry, and the total size
+/// of the direct answers. `leader` is `None` if this replica no longer leads.
 pub(crate) fn distribute<D: Dialect>(
     answers: Vec<(Requester, Bytes)>,
     leader: Option<&Leader>,
@@ -65,8 +66,9 @@ pub(crate) fn distribute<D: Dialect>(
     (exact(logged), direct_bytes)
 }
 
-/// The answers for an entry with salvaged values: "unknown outcome" for each id. These ids keep
-/// retried requests from taking effect twice.
+/// Encodes the error "unknown outcome" as the answer to each of these requests. It is used when the
+/// requests' entries are replaced after a store has rejected a command. Keeping their ids in the
+/// log stops a retry from taking effect twice.
 pub(crate) fn unknown<D: Dialect>(origins: &[(u64, u64)]) -> Bytes {
     let mut answers = BytesMut::new();
     for &(origin, id) in origins {

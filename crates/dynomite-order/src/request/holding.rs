@@ -1,4 +1,5 @@
-//! Which entries a replica has, in a form that a coordinator can compare with the entry of a write.
+//! Describes which log entries a replica has. The engine that has sent a write (its *coordinator*)
+//! uses this to check whether a replica has that write's entry.
 
 use std::collections::VecDeque;
 
@@ -20,16 +21,17 @@ pub struct Holding {
     /// The last committed entry up to `executed`. No quorum answer has come from a later entry.
     pub committed: Cursor,
     pub is_elected_leader: bool,
-    /// The replica is in a datacenter that follows a home.
+    /// Whether the replica is in a datacenter that follows the home.
     pub is_reader: bool,
-    /// The replica is an admitted voter.
+    /// Whether the replica is a voter that counts towards a majority.
     pub counts: bool,
-    /// The executed entries are synced to the replica's disk.
+    /// Whether the executed entries are synced to the replica's disk.
     pub is_synced: bool,
     pub terms: Vec<TermStart>,
 }
 
-/// The entry before a term's first entry. It is the same in every log that has the term.
+/// Says where a term began, by the entry before the term's first entry. That entry is the same in
+/// every log that has the term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TermStart {
     term: Term,
@@ -83,8 +85,8 @@ impl Ancestry {
     /// Whether a log that ends at `end` is known to have the entry `wanted`. A higher index proves
     /// nothing, because a later leader may have overwritten the entry.
     pub fn includes(&self, mut end: Cursor, wanted: Cursor) -> bool {
-        // Entries from before the first election have history 0, and become part of the history
-        // that this election creates.
+        // Entries of different clusters (`history`) never match. The exception is history 0: such
+        // entries predate the first election, and become part of the cluster that it creates.
         if wanted.history != end.history && wanted.history != 0 {
             return false;
         }

@@ -1,6 +1,6 @@
-//! Requests at a replica. Each request goes to the leader, and again to every later leader. It is
-//! answered when this replica has confirmed its entry, so a client reads its own writes in its
-//! rack.
+//! Tracks the requests at a replica until they are answered. Each request goes to the leader, and
+//! again to every later leader. It is answered only when this replica has confirmed its entry, so a
+//! client reads its own writes in its rack.
 
 pub(crate) mod answers;
 mod holding;
@@ -18,11 +18,13 @@ use crate::interface::{Attempt, CallerId, Now, Operation, Waiter};
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Sender {
     Coordinator(Waiter),
-    /// A replica in another datacenter: its channel, and the attempt of its subscription.
+    /// A replica in another datacenter, with its connection and the id of its subscription to this
+    /// log.
     Reader(CallerId, Attempt),
 }
 
-/// An operation as a coordinator has submitted it.
+/// An operation that an engine has submitted for a client, with where to send the reply and when it
+/// arrived.
 #[derive(Debug, Clone)]
 pub(crate) struct Submission {
     pub waiter: Waiter,

@@ -1,4 +1,5 @@
-//! The operations that wait for their answers, queued in order for each coordinator.
+//! Queues the operations that wait for their answers. There is one ordered queue for each
+//! *coordinator*, the engine that has received the client's request.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -22,8 +23,8 @@ struct Waiting {
     since: Duration,
     /// The index of the operation's entry, and its answer, once they have arrived.
     outcome: Option<(LogIndex, Bytes)>,
-    /// Present for a follower read that this replica's store is executing or has answered. The
-    /// index in `outcome` is then the read index.
+    /// Set for a quorum read that this follower's own store is executing or has answered. The index
+    /// in `outcome` is then the Raft read index.
     own: Option<OwnRead>,
     /// How many answers from the leader are in flight and must be ignored, because they would
     /// overtake an earlier read.
@@ -37,14 +38,14 @@ enum OwnRead {
 }
 
 impl Waiting {
-    /// Whether this follower read still waits for the local store, so that it may yet have to go to
-    /// the leader.
+    /// Whether this read is meant for the follower's own store, which has not answered it yet. The
+    /// read may still have to go to the leader.
     fn awaits_own_store(&self) -> bool {
         self.operation.allows_follower_read && !matches!(self.own, Some(OwnRead::Answered(_)))
     }
 }
 
-/// The requests of one coordinator, by id.
+/// The unanswered requests from one engine, sorted by id.
 #[derive(Debug, Clone)]
 struct Queue {
     sender: Sender,
@@ -62,7 +63,8 @@ struct Queue {
 impl Queue {
     fn find(&self, id: u64) -> Result<usize, usize> {
         let id_at = |at: usize| self.requests.get(at).map(|it| it.operation.id);
-        // Fast paths: usually a request is new, or the ids have no gaps.
+        // Try two fast paths before the binary search, because usually a request is new, or the ids
+        // have no gaps.
         if self.requests.back().is_none_or(|it| it.operation.id < id) {
             return Err(self.requests.len());
         }
@@ -82,7 +84,8 @@ impl Queue {
                 request.outdated_answers -= 1;
             } else if request.own.is_none() {
                 request.operation.allows_follower_read = false;
-                // A merge may replace the result of a write by that of the other side.
+                // For a retried write, prefer the answer of a later entry. After a partition, the
+                // leader may replace its own result with the result from the other side.
                 let is_replaced =
                     |(entry, _): &mut (LogIndex, _)| (LogIndex(1)..number).contains(entry);
                 if request.operation.retries > 0 {
@@ -102,8 +105,9 @@ impl Queue {
             .filter(|it| it.outcome.is_none())
     }
 
-    /// Sends the follower read at `first` to the leader after all. The later reads go to the leader
-    /// again too, or a connection could see a new value and then an old value.
+    /// Sends the read at `first` to the leader, although it was meant for this follower's store.
+    /// The later reads go to the leader again too, or a connection could see a new value and then
+    /// an old value.
     fn redirect(&mut self, first: usize, protections: Protections) {
         let forwarded = self.forwarded;
         self.forwarded = forwarded.min(self.requests[first].operation.id.saturating_sub(1));
@@ -119,7 +123,8 @@ impl Queue {
         for read in reads.take(count) {
             let is_at_leader = read.own.take().is_none() && read.operation.id <= forwarded;
             read.outdated_answers += u32::from(is_at_leader && read.outcome.is_none());
-            // A request that has already failed has entry 0, and keeps its error.
+            // Discard the read's answer, unless the read has already failed. A failed request has
+            // the entry index 0, and keeps its error.
             read.outcome.take_if(|(entry, _)| *entry > LogIndex::ZERO);
             read.operation.allows_follower_read = false;
         }
@@ -137,7 +142,8 @@ impl Queue {
             let operation = &request.operation;
             let verdict = situation.verdict(operation, request.outcome.as_ref(), last_id);
             if let Some(own) = &request.own {
-                // Later reads wait in any case, because this read may still go to the leader.
+                // Stop until this read's answer from the follower's store is final. Later reads
+                // must wait too, because this read may still go to the leader.
                 let (OwnRead::Answered(own), Verdict::Final(_)) = (own, &verdict) else {
                     break;
                 };
@@ -215,8 +221,8 @@ impl Pending {
         self.by_origin.values_mut().flat_map(|it| &mut it.requests)
     }
 
-    /// Records an answer. The first answer wins, so a direct answer takes precedence over the
-    /// placeholder error in the log.
+    /// Records the answer to a request. The first answer wins. So an answer that was too large for
+    /// the log, and was sent ahead of it, takes precedence over its placeholder error in the log.
     pub(crate) fn note_answer(&mut self, number: LogIndex, answer: DirectAnswer) {
         if answer.origin == READ_INDEX {
             self.note_read_index(answer.id, number);
@@ -244,13 +250,13 @@ impl Pending {
         &mut self.reads
     }
 
-    /// Whether any pending read is a follower read, or may become one.
+    /// Whether any pending read may be answered from this follower's own store.
     pub(crate) fn has_rack_reads(&self) -> bool {
         let mut requests = self.by_origin.values().flat_map(|it| &it.requests);
         requests.any(|it| it.operation.allows_follower_read)
     }
 
-    /// Sends this replica's store the new reads that it can answer as follower reads.
+    /// Sends this follower's store the new quorum reads that it may answer in place of the leader.
     pub(crate) fn read_in_rack(&mut self, applied: LogIndex, store: &mut impl Store) {
         for queue in self.by_origin.values_mut() {
             for read in queue
@@ -280,8 +286,8 @@ impl Pending {
         }
     }
 
-    /// Allows follower reads in the session `attempt`, or forbids them with `None`. On a change,
-    /// the follower reads in progress go to the leader.
+    /// Allows this follower to answer quorum reads from its own store during the replication
+    /// session `attempt`. `None` forbids it. On a change, the reads in progress go to the leader.
     pub(crate) fn allow_rack_reads(&mut self, attempt: Option<Attempt>, protections: Protections) {
         if self.reads.set_attempt(attempt) {
             for queue in self.by_origin.values_mut() {
@@ -292,8 +298,8 @@ impl Pending {
         }
     }
 
-    /// Records which keys the new entries write. Call this before each follower read is started or
-    /// answered.
+    /// Records which keys the new entries write. Call this before a read from this follower's own
+    /// store is started or answered.
     pub(crate) fn examine(
         &mut self,
         now: Now,
@@ -309,14 +315,15 @@ impl Pending {
         }
     }
 
-    /// Fails the heavy requests that were sent to a leader whose store has failed. A retry could
-    /// break the next leader too.
+    /// Fails the slow or large (*heavy*) requests that were sent to a leader whose store has
+    /// failed. A retry could break the next leader too.
     pub(crate) fn give_up_heavy<D: Dialect>(&mut self) {
         for queue in self.by_origin.values_mut() {
             let requests = queue.requests.iter_mut();
             for request in requests.take_while(|it| it.operation.id <= queue.forwarded) {
                 if request.outcome.is_none() && D::is_heavy(&request.operation.payload) {
-                    // Entry 0 always counts as committed, so the error is sent at once.
+                    // Use the entry index 0, which always counts as committed, so that the error is
+                    // sent at once.
                     request.outcome = Some((LogIndex::ZERO, D::error(Failure::NotSentAgain)));
                 }
             }
@@ -338,9 +345,9 @@ impl Pending {
         }
     }
 
-    /// Fails the requests that an earlier leader may have executed. Only a leader detects
-    /// duplicates, so their coordinators must not retry them without a leader after the order has
-    /// ended.
+    /// Fails the writes that an earlier leader may have executed. Call this when leader-based
+    /// replication ends. Only a leader detects duplicates, so these writes must not be retried
+    /// without one.
     pub(crate) fn give_up_doubtful<D: Dialect>(&mut self) {
         for queue in self.by_origin.values_mut() {
             let requests = queue.requests.iter_mut();
@@ -359,8 +366,9 @@ impl Pending {
         }
     }
 
-    /// Marks all requests to be sent again. The last leader may have dropped a write, and answered
-    /// the later reads. The next leader executes that write, so it must answer those reads again.
+    /// Marks all requests to be sent to the leader again, and discards the answers of reads that
+    /// follow an unanswered write. The last leader may have dropped that write. The next leader
+    /// executes it, and so must answer those reads again.
     pub(crate) fn forward_again(&mut self) {
         for queue in self.by_origin.values_mut() {
             queue.forwarded = 0;
@@ -371,13 +379,15 @@ impl Pending {
             let requests = queue.requests.iter_mut();
             let behind = requests.skip_while(|it| it.operation.repeatable || it.outcome.is_some());
             for read in behind.filter(|it| it.operation.repeatable) {
-                // A request that has already failed has entry 0, and keeps its error.
+                // Discard the read's answer, unless the read has already failed. A failed request
+                // has the entry index 0, and keeps its error.
                 read.outcome.take_if(|(entry, _)| *entry > LogIndex::ZERO);
             }
         }
     }
 
-    /// See [`Join::unanswered`](crate::message::Join::unanswered).
+    /// Returns the unanswered writes that are being retried, with their retry counts, for
+    /// [`Join::unanswered`](crate::message::Join::unanswered).
     pub(crate) fn retried_writes(&self) -> Vec<(RequestId, u64)> {
         let requests = self.by_origin.values().flat_map(|it| &it.requests);
         let retried = requests.map(|it| &it.operation).filter(|it| it.retries > 0);
@@ -406,7 +416,7 @@ impl Pending {
         self.by_origin.is_empty()
     }
 
-    /// Queues a coordinator's operation for the leader.
+    /// Queues an operation that an engine has submitted, to be forwarded to the leader.
     pub(crate) fn accept(&mut self, new: Submission, life: &Life) {
         let sender = Sender::Coordinator(new.waiter);
         self.submit(new.at, sender, new.operation, life.last_log());
@@ -443,7 +453,7 @@ impl Pending {
         queue.requests.insert(at, request);
     }
 
-    /// Drops the requests that have timed out at their coordinators.
+    /// Drops the requests that have timed out at the engines that sent them.
     pub(crate) fn expire(&mut self, timed_out: Duration) {
         let is_late = |request: &mut Waiting| request.since < timed_out;
         for queue in self.by_origin.values_mut() {
@@ -451,12 +461,13 @@ impl Pending {
         }
     }
 
-    /// The operations that were not yet sent to the current leader, and that may be sent now.
+    /// Returns the operations that were not yet sent to the current leader and may be sent now, and
+    /// marks them as sent.
     pub(crate) fn take_unsent(&mut self, has_quorum: bool) -> Vec<Operation> {
         let mut operations = Vec::new();
         for queue in self.by_origin.values_mut() {
-            // To keep their order, later requests wait behind a request that waits for a majority
-            // or for a follower read.
+            // Stop at the first request that waits for a majority or for this follower's own store.
+            // Later requests must stay behind it, to keep their order.
             let is_ready =
                 |it: &&mut Waiting| (has_quorum || !it.operation.quorum) && !it.awaits_own_store();
             let mut last = queue.forwarded;
@@ -469,7 +480,7 @@ impl Pending {
         operations
     }
 
-    /// Sends each coordinator all answers that [`Situation::verdict`] allows.
+    /// Sends each engine all answers that [`Situation::verdict`] allows.
     pub(crate) fn answer<D: Dialect>(
         &mut self,
         now: Now,
@@ -512,8 +523,8 @@ impl Pending {
             let Some(dismissal) = situation.dismissal(waited, last_id) else {
                 return true;
             };
-            // A reader in another datacenter gets no reply. It notices the end of its stream
-            // instead.
+            // Hand the operations back only to an engine in this datacenter. A replica in another
+            // datacenter needs no reply, because it notices that its stream of entries has ended.
             if let Sender::Coordinator(waiter) = queue.sender {
                 out.push(Output::Reply(waiter, dismissal));
             }

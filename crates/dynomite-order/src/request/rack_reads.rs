@@ -1,5 +1,5 @@
-//! Follower reads, also called rack reads: quorum reads that a follower answers from its own store,
-//! so that the values do not cross racks.
+//! Implements follower reads, also called rack reads. A follower answers a quorum read from its own
+//! store, so that the values do not cross racks.
 //!
 //! ```text
 //!   follower's store      follower                         leader
@@ -18,7 +18,7 @@
 //!
 //! The follower asks its store first, so a read that only the leader can answer is sent together
 //! with the read index request. The store need not have the latest entries, so the follower can
-//! continue to confirm them on receipt.
+//! continue to confirm entries before its store has executed them.
 
 use bytes::Bytes;
 use dynomite_protocol::dnode::ExecutionHints;
@@ -29,16 +29,20 @@ use crate::interface::{Attempt, Operation};
 use crate::limits::WINDOW_BYTES;
 use crate::store::{Dialect as _, ReadTicket, Store};
 
-/// The origin of a request for a read index. No coordinator has this id.
+/// The sender id that marks a request for a read index. No engine has this id.
 pub(super) const READ_INDEX: u64 = 0;
 
-/// The costs that decide whether follower reads pay off, as the bytes that could cross between
-/// racks for the same CPU time. While there are writes, a small answer from the leader is almost
-/// free, because leader and follower exchange messages anyway.
+/// The costs that decide whether follower reads pay off. Each is given as the bytes that could
+/// cross between racks for the same CPU time.
+///
+/// A *miss* is a read that goes to the leader after all. A *conflict* is an answer that a write has
+/// invalidated. The third cost applies to a read index request while there are writes. Leader and
+/// follower then exchange messages anyway, so a small answer from the leader would be almost free.
 const COST_OF_MISS: i64 = 128;
 const COST_OF_CONFLICT: i64 = 1024;
 const COST_BESIDE_WRITES: i64 = 2048;
-/// The minimum to which each tick raises the credit, and the maximum credit.
+/// Bounds for the *credit*, the bytes that follower reads have saved, less their costs. Each tick
+/// raises the credit to at least the first value, and it never exceeds the second.
 const FIRST_CREDIT: i64 = 4096;
 const MOST_CREDIT: i64 = 16 << 10;
 
@@ -50,13 +54,14 @@ const HELD_BYTES: u64 = 256 << 20;
 #[derive(Debug, Clone)]
 pub(super) struct OwnAnswer {
     pub reply: Bytes,
-    /// The store had executed at least this entry when it answered.
+    /// The store had executed at least the entries up to this index when it answered.
     pub applied: LogIndex,
-    /// The first read index request that is sent after this answer has at least this id.
+    /// The lowest id of a read index request that can validate this answer. Every request that is
+    /// sent after this answer has at least this id.
     pub request: u64,
 }
 
-/// What happens to a read that its coordinator allows as a follower read.
+/// The decision whether a follower's own store executes a read, or the leader does.
 pub(super) enum Offer {
     Taken,
     ForLeader,
@@ -66,13 +71,14 @@ pub(super) enum Offer {
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct RackReads {
-    /// The follower's session with its leader, while [follower reads are
-    /// allowed](crate::rules::rack_reads).
+    /// The id of the follower's replication session with its leader. `None` unless [follower reads
+    /// are allowed](crate::rules::rack_reads).
     attempt: Option<Attempt>,
     /// Counts the changes of `attempt`, so that answers from before a change are ignored.
     period: u64,
     writes: RecentWrites,
-    /// The total bytes of the store's answers: now, at the last read index request, and at the last
+    /// Running totals of the bytes that the store has answered. `read` is the current total,
+    /// `asked` the total at the last read index request, and `indexed` the total at the last
     /// request that the leader has answered. These totals also serve as the ids of those requests.
     read: u64,
     asked: u64,
@@ -80,14 +86,15 @@ pub(crate) struct RackReads {
     /// The bytes that follower reads have kept in the rack, less their costs. While this is
     /// negative, reads go straight to the leader.
     credit: i64,
-    /// The last entry that had written a key when the last read index request was sent.
+    /// The last entry that had written a key at the time of the last read index request. It shows
+    /// whether there were writes between two requests.
     written: LogIndex,
     answered: u64,
 }
 
 impl RackReads {
-    /// Sets the session. Returns whether it has changed, so that the follower reads in progress
-    /// must go to the leader.
+    /// Sets the id of the replication session with the leader. Returns whether it has changed. If
+    /// so, the follower reads in progress must go to the leader.
     pub(super) fn set_attempt(&mut self, attempt: Option<Attempt>) -> bool {
         let has_changed = self.attempt != attempt;
         if has_changed {
@@ -115,7 +122,8 @@ impl RackReads {
         if !self.is_useful() || !store.may_read(&read.payload) {
             return Offer::ForLeader;
         }
-        // A key that has just been written will probably be written again.
+        // Send the read to the leader if its key has just been written. The key will probably be
+        // written again, which would invalidate this store's answer.
         if self
             .writes
             .has_recent(applied, || S::Dialect::keys(&read.payload))
@@ -158,9 +166,9 @@ impl RackReads {
         })
     }
 
-    /// The next read index request, if one is due. It serves all waiting answers, and is an
-    /// ordinary read, usually without a payload. While a request is in flight, the next is sent
-    /// only together with other operations.
+    /// Returns the next request for the leader's read index, if one is due. One request validates
+    /// all waiting answers. It has the form of an ordinary read, usually without a payload. While a
+    /// request is in flight, the next is sent only together with other operations (`has_company`).
     pub(crate) fn take_request(
         &mut self,
         attempt: Option<Attempt>,
@@ -207,8 +215,8 @@ impl RackReads {
         holds
     }
 
-    /// Restores the credit so that follower reads are tried again, and repeats a read index request
-    /// that the leader may have dropped.
+    /// Raises `credit`, so that follower reads are tried again even if they did not pay off. Also
+    /// repeats a read index request that the leader may have dropped.
     pub(crate) fn tick(&mut self) {
         self.credit = self.credit.max(FIRST_CREDIT);
         self.asked = self.indexed;

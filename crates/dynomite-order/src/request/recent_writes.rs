@@ -1,5 +1,6 @@
-//! A hash table with the last entry that has written each key. Keys may collide, so a lookup may
-//! give a later entry than the true one.
+//! Remembers the last log entry that has written each key, so that a follower can tell whether its
+//! own store's answer is stale. Keys may collide in the hash table, so a lookup may give a later
+//! entry than the true one.
 
 use std::time::Duration;
 
@@ -15,7 +16,8 @@ const PLACES: u16 = 1 << 14;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct RecentWrites {
-    /// The first write allocates the table.
+    /// For each hash bucket, the last entry that has written one of its keys. Empty until the first
+    /// write.
     by_place: Vec<LogIndex>,
     /// `all` is the last entry that may have changed every key, as a flush does. `any` is the last
     /// entry that has written anything.
@@ -40,8 +42,9 @@ impl RecentWrites {
         *self = Self::default();
     }
 
-    /// Adds the new entries of the log. After an idle time, and if no follower read `is_open`, it
-    /// skips the entries that the store has already executed.
+    /// Records the keys that the log's new entries write. After an idle time, it skips the entries
+    /// that the store has already executed, unless a read from this store is in progress
+    /// (`is_open`).
     pub(super) fn examine(
         &mut self,
         now: Now,

@@ -1,17 +1,20 @@
-//! When a coordinator gets the answer to an operation, and what that answer guarantees.
+//! Decides when an operation is answered, and what that answer guarantees.
 //!
 //! The replica that got the operation answers it, whether it leads or not:
 //!
 //! | operation | gets its store's answer when |
 //! |---|---|
-//! | at quorum, or through a reader | this replica has confirmed the entry, and knows that the entry is committed |
-//! | at `DC_ONE` | the same; or before the commit, at a follower that has joined its leader, at a leader that [may execute](crate::leader::Leader::may_execute), or after the order has ended |
+//! | at quorum, or outside the home | this replica has confirmed the entry, and knows that the entry is committed |
+//! | at `DC_ONE` | the same; or before the commit, at a follower that has joined its leader, at a leader that [may execute](crate::leader::Leader::may_execute), or after leader-based replication has ended |
 //!
 //! A replica confirms an entry when its store has executed it, or [on
-//! receipt](crate::rules::receipts). An entry is committed when a majority of the voters, all
-//! admitted, have confirmed it and the first entry of the leader's elected term. Only the stores of
-//! a durable ring sync first. The [leader](crate::leader::Leader::commit) counts confirmations, and
-//! sends its followers the commit index. With two or three voters, a
+//! receipt](crate::rules::receipts) if the entry cannot fail. An entry is committed when a majority
+//! of the voters have confirmed both that entry and the first entry of the leader's elected term.
+//! Restarted voters count only once they are admitted. Stores sync before they confirm only in a
+//! durable ring.
+//!
+//! The [leader](crate::leader::Leader::commit) counts confirmations, and sends its followers the
+//! commit index. With two or three voters, a
 //! [follower](crate::follower::Follower::completes_majority) commits by itself.
 //!
 //! For example, A leads B and C, and a quorum `SET` arrives at B. A executes it as entry 42. B answers as soon as
@@ -20,7 +23,8 @@
 //! A read waits for the entry of its batch in the same way, in place of Raft's read index. A follower
 //! [may answer it](super::rack_reads) from its own store.
 //!
-//! Local writes never come here. They wait for no commit, and `local/queues.rs` answers them.
+//! Local writes, which a datacenter answers without the home, never come here. They wait for no
+//! commit, and `local/queues.rs` answers them.
 
 use std::time::Duration;
 
@@ -37,55 +41,59 @@ use crate::view::View;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict<'a> {
-    /// Every later leader has the operation, and reads from this replica's store see it. No other
-    /// verdict gives the store's answer to an operation that needs a quorum.
+    /// The operation is committed, so every later leader has it, and reads from this replica's
+    /// store see it. No other verdict gives the store's answer to an operation that needs a quorum.
     ///
-    /// This guarantee ends where a ring accepts the loss of data: in an election [without enough
-    /// admitted voters](crate::rules::admission::are_enough), and when the home is moved by force.
+    /// The guarantee has two exceptions, in which a ring accepts the loss of data: an election
+    /// after [too many voters have lost their state](crate::rules::admission::are_enough), and a
+    /// forced change of home.
     Final(&'a Bytes),
-    /// Reads from this replica's store see the operation, but its entry, which has this index, is
-    /// uncommitted, and an election may drop it. This replica then asks the new leader to merge the
-    /// write. If both have written the key, the leader's value wins.
+    /// The operation is answered before its entry, which has this index, is committed. Reads from
+    /// this replica's store see the operation, but an election may drop the entry. This replica
+    /// then asks the new leader to merge the write. If both have written the key, the leader's
+    /// value wins.
     Tentative(LogIndex, &'a Bytes),
     /// An error that guarantees only that the operation takes effect at most once.
     Failed(Failure),
-    /// Like `Failed`, because the home is unreachable.
+    /// Like `Failed`, for the case that the home is unavailable.
     NoHome(&'a AbsentHome),
-    /// No answer yet, but later operations of the coordinator may have one.
+    /// No answer yet, but later operations from the same engine may be answered.
     Waits,
     /// No answer yet, and later operations wait behind this one.
     Blocks,
 }
 
-/// What can still become of an operation at this replica.
+/// Says whether an operation at this replica can still commit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Prospect {
     /// Entries commit, or will after the present election.
     Commit,
     /// The majority has been missing for longer than an election takes.
     NoMajority,
-    /// Like `NoMajority`, but at a reader, where writes at `DC_ONE` fail too.
+    /// Like `NoMajority`, but outside the home, where writes at `DC_ONE` fail too.
     NoHome(AbsentHome),
-    /// The order is over: no further entry is written or committed.
+    /// Leader-based replication was switched off, so no further entry is written or committed.
     Ended,
     /// The replica has no log.
     Unordered,
 }
 
-/// The facts about a replica from which all verdicts follow.
+/// The facts about a replica that decide whether and how its pending operations are answered.
 #[derive(Debug)]
 pub(crate) struct Situation {
     confirmed: LogIndex,
     committed: LogIndex,
     prospect: Prospect,
-    /// False while an uncommitted entry is likely to be dropped: between two leaders, and at a leader
-    /// that may just have been deposed.
+    /// Whether `DC_ONE` operations are answered before their commit. False while an uncommitted
+    /// entry is likely to be dropped: between two leaders, and at a leader that may just have been
+    /// deposed.
     answers_tentatively: bool,
-    /// Whether errors may be sent ahead of earlier requests that still wait, go to another replica,
-    /// or are handed back.
+    /// Whether errors may be sent ahead of earlier requests. Those requests may still be waiting,
+    /// or may be returned to their engine or sent to another replica.
     may_overtake: bool,
     is_available: bool,
-    /// How long operations wait for the order to begin, before they are handed back.
+    /// How long operations wait for leader-based replication to start, before they are returned to
+    /// their engine.
     order_start_timeout: Duration,
 }
 
@@ -106,7 +114,8 @@ impl Situation {
             Life::Ended(log, _) => (Prospect::Ended, log.committed()),
             Life::Off | Life::Lost { .. } => (Prospect::Unordered, LogIndex::ZERO),
         };
-        // The order is about to begin if all engines want it, even if it has just ended.
+        // Let operations wait if all engines want leader-based replication, because it is then
+        // about to start, even if it has just ended.
         let stays_off = view.config.desired.is_none() || has_ended && view.config.is_opposed;
         Self {
             confirmed: view.confirmed,
@@ -131,7 +140,8 @@ impl Situation {
         }
     }
 
-    /// The last entry whose answers are final.
+    /// Returns the last entry whose answers are final, because it is both committed and confirmed
+    /// here.
     pub(super) fn last_answered(&self) -> LogIndex {
         self.confirmed.min(self.committed)
     }
@@ -140,16 +150,18 @@ impl Situation {
         !matches!(self.prospect, Prospect::Ended | Prospect::Unordered)
     }
 
-    /// `outcome` is the index of the operation's entry with its answer, if they have arrived.
-    /// `last_id` is the coordinator's last request id that the log knows to be executed.
+    /// Decides whether and how an operation is answered. `outcome` is the index of the operation's
+    /// entry with its answer, if they have arrived. `last_id` is the last request id from the same
+    /// engine that the log knows to be executed.
     pub(super) fn verdict<'a>(
         &'a self,
         operation: &Operation,
         outcome: Option<&'a (LogIndex, Bytes)>,
         last_id: u64,
     ) -> Verdict<'a> {
-        // A read that goes straight to the store waits until the store has all confirmed entries,
-        // so a client reads its own writes here.
+        // Answer once the entry is confirmed, even if the store has not executed it yet. A client
+        // still reads its own writes here, because a direct read of the store waits for all
+        // confirmed entries.
         let confirmed = outcome.filter(|(number, _)| *number <= self.confirmed);
         if let Some((number, reply)) = confirmed {
             if *number <= self.committed {
@@ -159,7 +171,8 @@ impl Situation {
                 return Verdict::Tentative(*number, reply);
             }
         }
-        // No commit is in sight, and an error now is more useful than a timeout later.
+        // Fail the operation if it cannot commit, because an error now is more useful than a
+        // timeout later.
         let is_hopeless = match &self.prospect {
             Prospect::NoHome(home) => return Verdict::NoHome(home),
             Prospect::NoMajority => operation.quorum,
@@ -169,9 +182,9 @@ impl Situation {
         if is_hopeless {
             return Verdict::Failed(Failure::NoQuorum);
         }
-        // The log has a later id, but no answer for this id: the entry was compacted or came in a
-        // full copy, or the id was skipped. A leader will not execute the operation now, unless it
-        // is a repeatable read.
+        // Report an unknown outcome if the log has a later id, but no answer for this id. The entry
+        // was compacted or came in a full copy, or the id was skipped. A leader will not execute
+        // the operation now, unless it is a read that may be repeated.
         let runs_again = operation.repeatable && self.is_ordered();
         if outcome.is_none() && operation.id <= last_id && !runs_again {
             return Verdict::Failed(Failure::UnknownOutcome);
@@ -184,8 +197,8 @@ impl Situation {
         }
     }
 
-    /// The reply that hands all unanswered operations back to their coordinator, if that is due.
-    /// The oldest operation has `waited` this long.
+    /// Returns the reply that gives all unanswered operations back to the engine that sent them, if
+    /// this replica cannot serve them. The oldest operation has `waited` this long.
     pub(super) fn dismissal(&self, waited: Duration, last_id: u64) -> Option<Reply> {
         if !self.is_available {
             return Some(Reply::Refused);
@@ -210,7 +223,9 @@ mod tests {
             || Failed(Failure::NoQuorum),
             || Failed(Failure::UnknownOutcome),
         );
-        // Prospect, the operation's entry, confirmed, committed, last id; at quorum, and at `DC_ONE`.
+        // The columns are the `Prospect`, the index of the operation's entry, the confirmed index,
+        // the commit index, the last executed request id, and the expected verdicts at quorum and
+        // at `DC_ONE`.
         let cases = [
             (Commit, Some(5), 5, 5, 1, [Final(&reply), Final(&reply)]),
             (

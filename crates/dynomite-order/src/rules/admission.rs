@@ -1,5 +1,5 @@
-//! *Admission*: when a restarted replica counts towards a majority again. This is recovery without
-//! a synced log, as in Viewstamped Replication.
+//! Decides when a restarted replica is *admitted*, so that it counts towards a majority again. This
+//! is recovery without a synced log, as in Viewstamped Replication.
 //!
 //! | it remembers | it counts when |
 //! |---|---|
@@ -8,10 +8,12 @@
 //! | nothing, but its leader has seen its clean shutdown | a majority, itself included, confirms a new entry of that leader |
 //! | nothing | enough other replicas confirm a new entry |
 //!
-//! The first two rows also need the same history, and a trusted hard state if there is a volume. A
-//! new vote turns the first row into the second. Three more kinds of replica are admitted: the
-//! winner of an election, a [founder](super::election::founders) of its term that confirms a new
-//! entry, and a reader that cannot have forgotten any vote.
+//! The first two rows also need the same cluster id (`history`). If there is a volume, they also
+//! need a saved Raft state that is not stale. A new vote turns the first row into the second.
+//!
+//! Three more kinds of replica are admitted: the winner of an election, a
+//! [founder](super::election::founders) of the winner's term that confirms a new entry, and a
+//! replica outside the home that cannot have forgotten any vote.
 //!
 //! A replica that remembers nothing may have voted for a leader that the others do not know:
 //!
@@ -64,25 +66,28 @@ pub(crate) fn has_recovered_entries(view: &View) -> bool {
 pub(crate) enum Verdict {
     Wait,
     Admit,
-    /// A majority has forgotten its votes. It may have elected another leader, whose commits no replica has now.
+    /// Admit the replica, but record a possible loss. A majority has forgotten its votes, and may
+    /// have elected another leader whose commits no replica has now.
     AdmitWithLoss,
-    /// The leader steps down for a new election, because only a [takeover](needs_takeover) can
-    /// admit the applicant.
+    /// The leader steps down. The restarted replica can be admitted only by a new election that
+    /// gives up on a missing voter (a [takeover](needs_takeover)).
     Elect,
 }
 
-/// Whether the leader admits `applicant`. The leader has written the entry `number` after the applicant joined,
-/// so a confirmation of that entry is later than any vote that the applicant has forgotten.
+/// Decides whether the leader lets the restarted replica `applicant` count towards a majority
+/// again. The leader has written the entry `number` after the applicant joined. So a confirmation
+/// of that entry is later than any vote that the applicant has forgotten.
 pub(crate) fn verdict(view: &View, leader: &Leader, applicant: &Peer, number: LogIndex) -> Verdict {
     let has = |peer: &Peer| leader.progress(peer.id()).is_some_and(|it| it.has(number));
-    // The majority shows that no later leader has admitted another incarnation of the applicant,
-    // which this leader never saw.
+    // Even after a clean shutdown, require a majority to confirm the entry. The applicant may have
+    // run once more in between, unseen by this leader. The majority shows that no later leader has
+    // admitted it then.
     let counts = |peer: &Peer| peer.id() == applicant.id() || peer.counts(view.history());
     let restarted_cleanly = applicant.starts().inherits(leader.term())
         && view.group.is_majority(|it| counts(it) && has(it));
-    // A replica whose store hangs confirms nothing, but can still help. Of three replicas it is the
-    // only possible rival candidate, and its heartbeat can show that it has not campaigned. In a
-    // larger group it could still vote for another candidate.
+    // Also count a replica whose store hangs, although it confirms nothing. Among three replicas it
+    // is the only possible rival candidate, and its heartbeat can show that it has not campaigned.
+    // With more replicas it does not count, because it could still vote for another candidate.
     let vouches = |peer: &Peer| {
         let is_loyal = |it: &Status| !it.state.store.fit && it.state.promised <= leader.term();
         view.group.size() <= 3
@@ -125,9 +130,9 @@ pub(crate) fn needs_takeover(view: &View, agrees: impl Fn(&Peer) -> bool) -> boo
         && !remember_enough(view, |it| agrees(it) && !is_given_up(it))
 }
 
-/// Quorum intersection: whether this replica and those for which `agrees` holds know of every acknowledged
-/// write and of every vote. They do if their admitted voters overlap with every majority: 1 of 2, 2 of 3,
-/// 2 of 4, or 3 of 5.
+/// Whether this replica and the peers for which `agrees` holds together know of every acknowledged
+/// write and every vote. Only *admitted* voters count, which have lost nothing in a restart. They
+/// must overlap with every majority: 1 of 2, 2 of 3, 2 of 4, or 3 of 5.
 ///
 /// If too few voters are admitted, each other voter must agree, report that it has no data, or be
 /// [given up](Peer::is_given_up). The best remaining log then wins, and writes that only the lost
@@ -138,8 +143,8 @@ pub(crate) fn are_enough(view: &View, agrees: impl Fn(&Peer) -> bool) -> bool {
         .life
         .log()
         .is_some_and(|log| log.committed() > LogIndex::ZERO);
-    // A peer's log of another history is ignored only once our history has a commit. Until then,
-    // the other history may be the true one.
+    // Ignore a peer's log with another cluster id (`history`) only once this replica's log has a
+    // commit. Until then, the peer's cluster may be the true one.
     let is_void = |at: OrderPosition| at.history != history && has_committed;
     let knows_nothing = |peer: &Peer| {
         let is_empty = |it: &Status| {
@@ -154,7 +159,8 @@ pub(crate) fn are_enough(view: &View, agrees: impl Fn(&Peer) -> bool) -> bool {
         || !view.protections.has(Protection::Admission)
 }
 
-/// Whether the admitted voters among this replica and those that agree overlap with every majority.
+/// Whether enough voters agree to overlap with every majority. This replica is included. Only
+/// admitted voters count, which have lost no vote or entry in a restart.
 pub(crate) fn remember_enough(view: &View, agrees: impl Fn(&Peer) -> bool) -> bool {
     let group = view.group;
     let others = group

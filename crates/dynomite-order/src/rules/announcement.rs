@@ -1,5 +1,5 @@
-//! The state that a replica reports in its heartbeats. This takes the place of Raft's `RequestVote`
-//! and its reply.
+//! Builds the state that a replica reports in its heartbeats. This takes the place of Raft's
+//! `RequestVote` and its reply.
 
 use dynomite_protocol::order::Term;
 
@@ -56,9 +56,10 @@ pub(crate) fn own_state(view: &View) -> PeerState {
     }
 }
 
-/// Whether this replica grants pre-votes. An unelected leader refuses them while it can reach the
-/// winner of its last vote: it cannot join that winner, and could not join the next. Otherwise two
-/// candidates that cannot reach each other would win its vote in turn, for ever.
+/// Whether this replica grants pre-votes. A replica that leads without a majority refuses them
+/// while it can reach the winner of its last vote. Its log cannot be joined with that winner's, nor
+/// with the next winner's. Otherwise two candidates that cannot reach each other would win its vote
+/// in turn, for ever.
 fn welcomes_election(view: &View) -> bool {
     let is_apart = view.role.leader().is_some_and(|it| !it.term().is_elected())
         && view.election.promised().is_elected()
@@ -66,8 +67,9 @@ fn welcomes_election(view: &View) -> bool {
     !view.knows_majority() && !is_apart
 }
 
-/// The promised term to announce. A vote is announced only once it is saved. A candidate may ask
-/// for votes at once, because its own vote takes effect only when it wins.
+/// Returns the term and vote (`promised`) to announce in heartbeats. A vote is announced only once
+/// it is saved. A candidate may ask for votes at once, because its own vote takes effect only when
+/// it wins.
 fn told_promise(view: &View) -> Term {
     let promised = view.election.promised();
     let saved = view.volume.filter(|_| promised.leader != view.id.0);

@@ -1,4 +1,4 @@
-//! Raft's leader election with pre-vote, decided from heartbeats.
+//! Implements Raft's leader election with pre-vote. All decisions are made from heartbeats.
 //!
 //! There is no message for a vote. A candidate's heartbeats name its term, which is a counter and the
 //! candidate's id. A replica votes by *promising* that term, and its own heartbeats repeat the promise.
@@ -10,17 +10,19 @@
 //! 1. It has a log whose [initial data is identified](Log::has_base), and has not announced a
 //!    [clean shutdown](may_shut_down).
 //! 2. The candidate is reachable: both connections are up, and its heartbeat timeout has not expired.
-//! 3. The candidate's log is at least as up to date as its own, by [`may_vote`]. Once the replica knows of a
-//!    commit, both logs must also have the same history.
-//! 4. The term is above its promise, and the highest among such candidates.
-//! 5. With several datacenters, it [may enter](epoch::may_enter) the term's epoch.
+//! 3. The candidate's log is at least as up to date as its own, by [`may_vote`]. Once the replica
+//!    knows of a commit, both logs must also have the same cluster id (`history`).
+//! 4. The term is above the term that it has promised, and the highest among such candidates.
+//! 5. With several datacenters, it [may enter](epoch::may_enter) the term's epoch, a number that
+//!    increases with each change of home.
 //!
-//! It then [leaves](is_superseded) any earlier elected term at once. With a volume, it announces the vote only
-//! after its hard state is synced.
+//! It then [stops leading or following](is_superseded) in any earlier elected term at once. With a
+//! volume, it announces the vote only after the vote is synced to disk.
 //!
-//! Unlike in Raft, it may vote twice under one counter: for (5, A) and then for (5, B), which is a
-//! higher term. It also votes while it can reach a leader, is on standby, is not a voter, or is not
-//! admitted. The candidate decides what such a vote is worth, in [`would_elect`].
+//! Unlike in Raft, a replica may vote twice under one counter: for (5, A) and then for (5, B),
+//! which is a higher term. It also votes while it can reach a leader, is not serving, is not a
+//! voter, or may have lost state in a restart. The candidate decides what such a vote is worth, in
+//! [`would_elect`].
 //!
 //! Safety rests on [`vote`], [`may_vote`], [`is_superseded`], [`has_won`] and [`may_shut_down`]. The other rules
 //! here only choose who tries, and when.
@@ -46,16 +48,18 @@ use crate::view::View;
 /// Raft's election restriction: the candidate has every entry that the voter has confirmed. Logs compare by
 /// their last entry of an elected term, first by term and then by index.
 ///
-/// For example, A has entry 10 of term 3, and 50 more entries that it wrote unelected. B has entry 11 of
-/// term 3, which may be committed. A may vote for B, and B may not vote for A.
+/// For example, A has entry 10 of term 3, and 50 more entries that it wrote as a leader without a
+/// majority (*unelected*). B has entry 11 of term 3, which may be committed. A may vote for B, and
+/// B may not vote for A.
 fn may_vote(view: &View, voter: &OrderPosition, candidate: &OrderPosition) -> bool {
     let has_all = candidate.elected >= voter.elected || !view.protections.has(Protection::Replay);
-    // Several first elections may follow each other, each with its own history id. Only one of
-    // these histories ever commits.
+    // Require the same cluster id (`history`) only once the voter knows of a commit. Several first
+    // elections may follow each other, each with its own cluster id, and only one of them ever
+    // commits.
     has_all && (voter.committed == LogIndex::ZERO || voter.history == candidate.history)
 }
 
-/// The term for which this replica votes now.
+/// Returns the term for which this replica should vote now, if any.
 pub(crate) fn vote(view: &View) -> Option<Term> {
     let own = view.life.log()?.position();
     let candidates = view
@@ -66,8 +70,9 @@ pub(crate) fn vote(view: &View) -> Option<Term> {
     best.filter(|term| *term > view.election.promised() && epoch::may_enter(view, term.epoch()))
 }
 
-/// Whether a higher promised term ends the term in which this replica leads or follows. An
-/// unelected term commits nothing, so it is never ended in this way.
+/// Whether this replica must stop leading or following, because it has voted for or learnt of a
+/// higher term. A leader without a majority (an unelected leader) commits nothing, so its term
+/// never ends in this way.
 ///
 /// For example, C follows A in term 4, and votes for B in term 5. If C confirmed one more entry, A would commit
 /// an entry that B lacks.
@@ -75,12 +80,12 @@ pub(crate) fn is_superseded(view: &View) -> bool {
     let promised = view.election.promised();
     let (term, limit) = match view.role {
         Role::Leader(leader) => {
-            // A peer that has promised a higher term cannot follow this leader. So the leader steps
-            // down, and a new election brings that peer back.
+            // Also step down if a peer has voted for a higher term. That peer cannot follow this
+            // leader, and a new election brings it back.
             let comparable =
                 |at: &OrderPosition| at.history == view.history() || at.committed == LogIndex::ZERO;
-            // A replica that resumes after a restart is on standby, and becomes active only after
-            // it has followed a leader.
+            // Count a peer that is not serving too, if this leader has a majority. A restarted
+            // replica serves only after it has followed a leader.
             let wants_to_follow =
                 |it: &PeerState| it.is_active() || it.is_away() && view.is_followed_by_majority();
             let peers = view
@@ -96,14 +101,16 @@ pub(crate) fn is_superseded(view: &View) -> bool {
     term.is_elected() && term < limit && view.protections.has(Protection::Promise)
 }
 
-/// Whether this candidate becomes the leader now: [enough replicas](would_elect) promise exactly its term, and
-/// its own vote is saved.
+/// Whether this candidate becomes the leader now. [Enough replicas](would_elect) must have voted
+/// for exactly its term, and its own vote must be saved.
 pub(crate) fn has_won(view: &View) -> bool {
-    // In a switchover, the term names the next home (its heir), and its first entry is the seal
-    // that closes the log. A store that still leads could add effects after the seal.
+    // In a planned change of home, wait until the store is in follower mode. The new term names the
+    // next home (its `heir`), and its first entry closes the log. A store that still leads could
+    // make changes after that entry.
     let may_seal = view.election.promised().heir().is_none() || view.phase == StorePhase::Following;
-    // A win admits this replica with its whole log. So an unadmitted replica's store must first
-    // execute all effects, or it could still reject one.
+    // A restarted replica that does not count towards a majority yet may win only after its store
+    // has executed all entries. A win makes it count with its whole log, but the store could still
+    // reject an entry.
     let keeps_log = || {
         view.admission.is_granted()
             || view
@@ -125,13 +132,14 @@ fn has_voted(view: &View, peer: &Peer) -> bool {
         .is_some_and(|(it, _)| it.promised == view.election.promised())
 }
 
-/// The *founders*: replicas that the winner admits as soon as they follow. After a first election,
-/// they have no earlier votes that they could have forgotten. After a
-/// [takeover](admission::needs_takeover), no forgotten vote can elect a later leader.
+/// Returns the *founders*: the replicas that count towards the winner's majority as soon as they
+/// follow it, even if they have restarted. After a first election, they have no earlier votes that
+/// they could have forgotten. After an election that gives up on a missing voter (a
+/// [takeover](admission::needs_takeover)), no forgotten vote can elect a later leader.
 pub(crate) fn founders(view: &View) -> Vec<NodeId> {
     let (is_first, has_voted) = (view.history() == 0, |it: &Peer| has_voted(view, it));
-    // Check the term too: if the voter was given up only after the candidacy began, this term has
-    // not skipped ahead.
+    // Also check that this term has skipped ahead, as a takeover's term must. It has not if the
+    // missing voter was given up only after the candidacy began.
     let takes_over = admission::needs_takeover(view, has_voted)
         && takeover_floor(view).is_some_and(|it| view.election.promised() > it);
     let peers = view.group.peers();
@@ -141,22 +149,25 @@ pub(crate) fn founders(view: &View) -> Vec<NodeId> {
         .collect()
 }
 
-/// A takeover's term must be above this term. It derives from the log, so it does not grow with
-/// each failed candidacy.
+/// Returns the lower bound for the term of a *takeover*, an election that gives up on a missing
+/// voter and must outrank it. The bound derives from the log, so it does not grow with each failed
+/// candidacy.
 fn takeover_floor(view: &View) -> Option<Term> {
     Some(view.life.log()?.last_elected().term.later_by(TAKEOVER))
 }
 
-/// Whether the winner may be missing committed writes, because the replicas that had them are given
-/// up or have lost their data. This excludes a restart of all replicas: there the host has chosen
-/// the data, and knows better what is lost.
+/// Whether the winner of an election may be missing committed writes. That is so if the replicas
+/// that had them have lost their data, or were down for too long. A restart of all replicas does
+/// not count, because the recovery that has then chosen the data knows better what is lost.
 pub(crate) fn wins_with_loss(view: &View) -> bool {
     let is_given_up = view.group.voters().any(|it| it.is_given_up(view.config));
     let is_admitted = view.admission.is_granted();
-    // Only a durable ring and a home keep their history when the host chooses the data. The chosen
-    // replica is then admitted.
+    // Detect that this replica's data may have been chosen after a restart of all replicas. The
+    // chosen replica counts towards a majority at once. It keeps its cluster id (`history`) only in
+    // a ring that syncs writes to disk, or that has a home.
     let may_be_chosen = is_admitted && (view.recovers_from_disk() || view.home().is_some());
-    // The replicas of a datacenter that becomes the home have confirmed nothing that they could forget.
+    // Count only commits of the current home. The replicas of a datacenter that has just become the
+    // home have confirmed nothing that they could forget.
     let follows_commits = view.life.log().is_some_and(|log| {
         log.committed() > LogIndex::ZERO
             && log.last_elected().term.epoch() == view.election.promised().epoch()
@@ -168,18 +179,19 @@ pub(crate) fn wins_with_loss(view: &View) -> bool {
         && !have_begun(view, |peer| has_voted(view, peer))
 }
 
-/// Whether a majority, made of this replica and the voters that agree, has not restarted since it
-/// began the order. Those replicas have forgotten nothing, although the winner of a first election
-/// may not have admitted them yet.
+/// Whether this replica and the voters that agree include a majority that has not restarted since
+/// leader-based replication was switched on. Those replicas have forgotten nothing, even if the
+/// winner of the first election has not admitted them yet.
 fn have_begun(view: &View, agrees: impl Fn(&Peer) -> bool) -> bool {
     let has_begun = |peer: &Peer| peer.heard().is_some_and(|it| it.state.has_own_data);
     let others = view.group.voters().filter(|it| agrees(it) && has_begun(it));
     others.count() + usize::from(*view.source == Source::Own) >= view.group.majority()
 }
 
-/// Whether this replica announces a clean shutdown, which tells its leader its final promised term.
-/// A replica with a volume must not do that. Otherwise two later incarnations could be admitted,
-/// one by the leader and one by its hard state, without knowing each other's votes.
+/// Whether this replica should announce a clean shutdown, which tells its leader that it will never
+/// vote again. A replica with a volume must not do that. Otherwise two later processes of this
+/// replica could count towards a majority without knowing each other's votes: one admitted by the
+/// leader, and one by its saved Raft state.
 pub(crate) fn may_shut_down(view: &View) -> bool {
     view.config.leaves
         && view.volume.is_none()
@@ -193,17 +205,19 @@ pub(crate) fn may_shut_down(view: &View) -> bool {
 /// For example, A and C commit a write, and C restarts and copies B, which lacks the write. B and C are a
 /// majority, but only B is admitted. So B cannot win, and the election waits for A.
 fn would_elect(view: &View, agrees: impl Fn(&Peer) -> bool) -> bool {
-    // In a first election there are no earlier writes to preserve, because a majority remembers
-    // that it has confirmed none.
+    // A first election needs only a majority that has not restarted. That majority remembers that
+    // it has confirmed no writes, so there are none to preserve.
     let is_first = view.history() == 0 && have_begun(view, &agrees);
-    // A candidate may stop being a voter during its election.
+    // Check that this replica is still a voter, because its rack may be removed during its
+    // election.
     view.group.votes()
         && view.group.voters().filter(|peer| agrees(peer)).count() + 1 >= view.group.majority()
         && (is_first || admission::are_enough(view, &agrees))
 }
 
-/// The term in which this replica becomes a candidate now. In place of Raft's random timeouts, the best
-/// replica goes first, and any other only after it could have won for [`HEARTBEAT_TIMEOUT_TICKS`] ticks.
+/// Returns the term in which this replica should become a candidate now, if any. In place of Raft's
+/// random timeouts, the best replica goes first. Any other replica waits until it could have won
+/// for [`HEARTBEAT_TIMEOUT_TICKS`] ticks.
 pub(crate) fn candidacy(view: &View) -> Option<Term> {
     let election = view.election;
     let is_chosen =
@@ -217,8 +231,8 @@ pub(crate) fn candidacy(view: &View) -> Option<Term> {
     } else if view.group.is_majority(|it| it.has_heard_recently(view.now)) {
         0
     } else {
-        // A process that was frozen first reads stale heartbeats. The election that they show may
-        // have a winner by now.
+        // Wait for fresh heartbeats. A process that was frozen first reads stale heartbeats, and
+        // the election that they show may have a winner by now.
         STALE_HEARTBEAT_DELAY_TICKS
     };
     if election.ticks_electable() < wait {
@@ -240,8 +254,9 @@ fn could_win(view: &View) -> bool {
     let Some(own) = view.life.log().map(Log::position) else {
         return false;
     };
-    // A win would admit this replica before its copy is on disk. And a candidate that cannot save
-    // its own vote would only keep the others from winning.
+    // Do not campaign while a full copy is not yet on disk, because a win would make this replica
+    // count too early. Nor while it cannot save its own vote, because it would only keep the others
+    // from winning.
     if durability::awaits_files(view)
         || view
             .volume
@@ -253,8 +268,8 @@ fn could_win(view: &View) -> bool {
     if !view.may_lead() || view.role.reader().is_some() || is_elected || view.knows_majority() {
         return false;
     }
-    // A leader without a majority is replaced only if the voters for the new leader could also
-    // follow it and form a majority.
+    // If there is an elected leader without a majority, count only the voters that could also
+    // follow a new leader. Otherwise the new leader would have no majority either.
     let has_leader = view.group.with_logs().any(|(state, at)| {
         let is_valid = |term: Term| term.is_elected() && term >= view.election.promised();
         state.leads().is_some_and(is_valid) && at.history == own.history
@@ -301,7 +316,7 @@ fn is_best(view: &View, competes: impl Fn(&Peer) -> bool) -> bool {
     others.all(|(state, at)| !state.is_active() || merit(state, at) < own)
 }
 
-/// Orders replicas by how well they would lead.
+/// Returns a sort key for how well a replica would lead. The highest key is the best.
 fn merit(state: &PeerState, position: &OrderPosition) -> impl Ord + use<> {
     let fitness = (state.store.fit, state.leads().is_some(), state.admitted);
     (
@@ -313,16 +328,17 @@ fn merit(state: &PeerState, position: &OrderPosition) -> impl Ord + use<> {
     )
 }
 
-/// Whether this replica becomes an unelected leader now, which accepts writes at `DC_ONE`. After a
-/// second without a leader, the best of the replicas that can reach each other does so.
+/// Whether this replica should now start to lead without an election. Such an *unelected* leader
+/// accepts only writes at `DC_ONE`. After a second without a leader, the best of the replicas that
+/// can reach each other becomes one.
 pub(crate) fn leads_unelected(view: &View) -> bool {
     let is_sealing = view.election.is_candidate() && view.election.promised().heir().is_some();
     if !view.role.is_waiting() || !view.may_lead() || is_sealing || epoch::is_sealed(view) {
         return false;
     }
     let (group, waited) = (view.group, view.election.ticks_leaderless());
-    // A rack that was removed gets no messages from the other racks, and no leader would merge its
-    // writes.
+    // Do not lead if this rack was removed from the ring. It gets no messages from the other racks,
+    // so no leader would ever merge its writes.
     if group.is_dismissed() || !group.votes() && group.voters().any(Peer::is_connected) {
         return false;
     }
@@ -335,20 +351,20 @@ pub(crate) fn leads_unelected(view: &View) -> bool {
     } else {
         STALL_TIMEOUT_TICKS + HEARTBEAT_TIMEOUT_TICKS
     };
-    // With two racks, no other leader can be elected. So the time since the leader's last message
-    // already counts towards the wait.
+    // With two racks, no other leader can be elected. So wait less, by counting from the leader's
+    // last message.
     let is_silent = |peer: &Peer| peer.silent_ticks() >= STALL_TIMEOUT_TICKS - 2;
     let is_left =
         group.size() == 2 && waited >= HEARTBEAT_TIMEOUT_TICKS - 2 && group.peers().all(is_silent);
     waited >= election_delay || is_left || group.peers().all(Peer::is_away)
 }
 
-/// Whether a replica whose store is lost has waited in vain for a donor: every peer has no log, or
-/// is given up.
+/// Whether a replica with a failed store has waited in vain for a donor, because every peer has no
+/// log or has been down for too long.
 pub(crate) fn is_last_with_data(view: &View) -> bool {
     let is_empty = |peer: &Peer| peer.heard().is_some_and(|it| it.position.is_none());
-    // A new history would invalidate the files of a durable ring. Such a node resumes from its
-    // files instead.
+    // In a ring that syncs writes to disk, continue from the store's files instead. Starting a new
+    // log would give it a new cluster id, which would invalidate those files.
     let has_files = view.recovers_from_disk() && view.saved_data_id() != 0;
     view.election.ticks_leaderless() >= STALL_TIMEOUT_TICKS
         && !has_files

@@ -1,4 +1,4 @@
-//! Which leader a replica follows, and when it cannot catch up and needs a full copy.
+//! Decides which leader a replica follows, and when it cannot catch up and needs a full copy.
 
 use dynomite_protocol::order::{EntryId, LogIndex, OrderPosition, Term};
 
@@ -16,16 +16,16 @@ use crate::view::View;
 enum Relation {
     /// This replica can follow that leader.
     Joinable,
-    /// This replica must follow that leader, but the logs cannot be joined.
+    /// This replica must follow that leader, but cannot catch up from that leader's log.
     TooFar,
-    /// The logs have diverged and cannot be joined, and nothing decides which log wins.
+    /// The two logs have diverged and cannot be merged, and nothing decides which log wins.
     Apart,
-    /// That leader will step down.
+    /// That leader is outranked and will step down, so this replica ignores it.
     Superseded,
 }
 
-/// The best leader that this replica can follow, and what keeps it from following the other
-/// leaders.
+/// Returns the best leader that this replica can follow, and the `Gap`: whether there is a leader
+/// whose log it cannot catch up with.
 pub(crate) fn choose_leader(view: &View, log: &Log) -> (Option<(PeerId, Term)>, Gap) {
     let joined = view.role.follower().filter(|it| it.has_joined());
     let rank = |(term, elected, _): (Term, EntryId, PeerId)| (term.counter, elected, term);
@@ -55,11 +55,12 @@ pub(crate) fn choose_leader(view: &View, log: &Log) -> (Option<(PeerId, Term)>, 
             best = Some(found);
         }
     }
-    // Follow no earlier term while a later leader is too far ahead: that leader may need this
-    // replica for its majority.
+    // Do not follow a leader of an earlier term while a later leader is too far ahead to join. The
+    // later leader may need this replica for its majority.
     let is_current = |term: &Term| too_far.is_none_or(|it| term.counter >= it);
     let best = best.filter(|(term, ..)| view.may_follow() && is_current(term));
-    // If this side has a majority, only the diverged side needs a full copy.
+    // Ignore a diverged leader if this replica has a majority, because only that leader's side then
+    // needs a full copy.
     let apart = apart && !view.has_quorum();
     let gap = if too_far.is_some() && best.is_none() && !view.is_followed_by_majority() {
         Gap::TooFar { apart }
@@ -81,15 +82,16 @@ fn relation(view: &View, log: &Log, leader: &Status, term: Term, at: &OrderPosit
         term >= view.election.promised()
             || !view.protections.has(Protection::Promise) && leads.is_none()
     } else {
-        // An unelected leader with this position has all entries that this replica confirmed.
+        // Follow a leader without a majority only if its log is at least as up to date, so that it
+        // has all entries that this replica has confirmed.
         let rank = |at: &OrderPosition, term: Term| (at.elected, at.history != 0, term);
         let is_better = |ours: Term| !ours.is_elected() && rank(at, term) > rank(&own, ours);
         at.elected >= own.elected && leads.is_none_or(is_better)
     };
     let has_common = common_entry(view, leader).is_some();
     let majority = leader.state.has_majority();
-    // A leader from before the first election will itself join this log, as long as neither log is
-    // compacted.
+    // Wait for a leader whose log predates the first election, because it will itself join this
+    // log. That is possible as long as neither log is compacted.
     let will_join = at.history == 0
         && own.history != 0
         && leader.first == LogIndex::ZERO
@@ -110,14 +112,14 @@ fn relation(view: &View, log: &Log, leader: &Status, term: Term, at: &OrderPosit
 pub(crate) fn common_entry(view: &View, leader: &Status) -> Option<EntryId> {
     let (log, term) = (view.life.log()?, leader.state.leads()?);
     let common = log.common_with(leader.first, &leader.terms, Some(term))?;
-    // Entry 0 matches in all histories, although each begins with different data. So compare the
-    // histories too.
+    // Compare the cluster ids (`history`) too. Entry 0 matches in the logs of all clusters,
+    // although each begins with different data.
     let is_same = leader.position?.history == log.history() || log.committed() == LogIndex::ZERO;
     (is_same && view.lag.is_repairable_in(term)).then_some(common)
 }
 
-/// Whether this replica needs a full copy, because neither the leader's log nor a backlog has the
-/// entries that follow its log.
+/// Whether this replica needs a full copy, because neither the leader's log nor any peer's log
+/// files have the entries that it needs next.
 pub(crate) fn needs_copy(view: &View) -> bool {
     let has_hope = |log| view.backfill.has_hope(view.group, log);
     reading::needs_copy(view)
@@ -126,8 +128,8 @@ pub(crate) fn needs_copy(view: &View) -> bool {
             && merging::lender(view).is_none()
 }
 
-/// Whether the order is ending, and its final entry cannot reach this replica. A non-voter never
-/// leads, so it cannot append that entry itself.
+/// Whether this replica cannot get the final entry that switches leader-based replication off, and
+/// so must stop without it. A non-voter never leads, so it cannot append that entry itself.
 pub(crate) fn misses_end(view: &View) -> bool {
     let is_left = view.role.is_waiting()
         && view.election.ticks_leaderless() >= STALL_TIMEOUT_TICKS + HEARTBEAT_TIMEOUT_TICKS;

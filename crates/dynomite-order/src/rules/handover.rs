@@ -1,4 +1,5 @@
-//! Raft's leadership transfer: when a leader hands over, and to which follower. The successor still needs an ordinary election.
+//! Implements Raft's leadership transfer. It decides when a leader hands over, and to which
+//! follower. The successor still needs an ordinary election.
 
 use dynomite_protocol::limits::ENDLESS_SCRIPT_THRESHOLD;
 
@@ -28,8 +29,8 @@ fn best_successor(view: &View, leader: &Leader) -> Option<Successor> {
         let (follower, (state, at)) = (leader.moving(peer)?, peer.with_log()?);
         let is_calm =
             follower.age() >= HAND_BACK_DELAY_TICKS && !state.keeps_leader && !view.keeps_leader();
-        // A store of an older version may not understand this store's effects, so its replica takes
-        // over the leadership at once.
+        // Transfer the leadership at once to a replica with an older store version, because that
+        // store may not understand this store's replicated commands.
         let is_older = state.store_rank() < view.health.rank && follower.confirmed().is_some();
         let is_asked = view.yields() && !state.yields() && follower.confirmed().is_some();
         state.can_lead().then_some(Successor {
@@ -43,13 +44,13 @@ fn best_successor(view: &View, leader: &Leader) -> Option<Successor> {
     candidates.min()
 }
 
-/// The incarnation of the follower that would lead best.
+/// Returns the id of the follower that would lead best.
 pub(crate) fn successor(view: &View) -> Option<NodeId> {
     Some(best_successor(view, view.role.leader()?)?.id)
 }
 
-/// The follower to which a slow leader transfers leadership now, and the part in which the leader
-/// is slower.
+/// Returns the follower to which this slow leader should transfer its leadership now, and where the
+/// leader is slower (engine, store or network).
 pub(crate) fn quicker_successor(view: &View) -> Option<(NodeId, Bottleneck)> {
     let leader = view
         .role
@@ -59,8 +60,8 @@ pub(crate) fn quicker_successor(view: &View) -> Option<(NodeId, Bottleneck)> {
     let candidates = view.group.voters().filter_map(|peer| {
         let (follower, (state, at)) = (leader.moving(peer)?, peer.with_log()?);
         let part = slowness::beside(view, reading, peer)?;
-        // A transfer is costly if it would interrupt a copy or a move of keys, or go to a replica
-        // that was slow itself.
+        // A transfer is costly if it would interrupt a full copy or a rescale, or go to a replica
+        // that was slow itself. The leader must then be slow for longer.
         let is_costly = view.keeps_leader() || state.keeps_leader || state.is_slow();
         let is_due = follower.confirmed().is_some()
             && at.base == base
@@ -86,10 +87,12 @@ fn has_majority_of_followers(view: &View, leader: &Leader) -> bool {
     view.group.peers().filter(counts).count() >= view.group.majority()
 }
 
-/// Whether another replica could lead in place of a leader whose store is stuck. It need not
-/// qualify as a [successor](best_successor): a leader accepts no follower before its store leads,
-/// and a store that is not `fit` is better than a store that hangs. The extra second lets a peer
-/// whose store has stalled at the same time report that.
+/// Whether another replica could lead in place of this leader, whose store is stuck.
+///
+/// That replica need not qualify as a [successor](best_successor), because a leader accepts no
+/// follower before its store is in leader mode. Even a store that is not `fit` is better than a
+/// store that hangs. For that case the leader waits an extra second, so that a peer whose store has
+/// stalled at the same time can report that.
 fn has_working_replica(view: &View, leader: &Leader) -> bool {
     let hangs =
         TICK * view.health.unresponsive_ticks >= view.config.timeout + TICK * STALL_TIMEOUT_TICKS;
@@ -112,8 +115,8 @@ pub(crate) fn is_due(view: &View) -> bool {
     // too. So a leader waits until the request has timed out before it steps down.
     let silent = view.health.unresponsive_ticks;
     let had_time = TICK * leader.age().saturating_sub(silent).max(silent) >= view.config.timeout;
-    // Without this store, a successor would have no majority either. And undoing a large write may
-    // need a full copy.
+    // Stay the leader during a slow or large request if the followers alone are no majority. A
+    // successor would have no majority either, and undoing a large write may need a full copy.
     let is_needed = view.health.has_heavy_work
         && TICK * silent < ENDLESS_SCRIPT_THRESHOLD
         && !has_majority_of_followers(view, leader);
@@ -122,7 +125,8 @@ pub(crate) fn is_due(view: &View) -> bool {
     let yields = best_successor(view, leader)
         .is_some_and(|it| is_unfit || it.is_due && it.preference < view.preference());
     let is_useless = is_unfit && view.health.is_stuck && has_working_replica(view, leader);
-    // Its rack was removed from the ring, so no other leader would merge its writes.
+    // Step down if this rack was removed from the ring and has no majority, because no other leader
+    // would merge its writes.
     let is_left_behind =
         view.group.is_dismissed() && (!leader.term().is_elected() || view.refuses_quorum());
     yields
@@ -143,8 +147,8 @@ pub(crate) fn is_planned(view: &View) -> bool {
         && (successor(view).is_some() || epoch::needs_new_term(view))
 }
 
-/// Whether a leader that is transferring leadership steps down now: its followers have all entries,
-/// or will not get them.
+/// Whether a leader that is transferring its leadership should step down now. It does so when its
+/// followers have all entries, or will not get them.
 pub(crate) fn is_complete(view: &View) -> bool {
     let Some(leader) = view.role.leader() else {
         return false;

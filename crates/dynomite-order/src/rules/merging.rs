@@ -1,9 +1,10 @@
-//! What happens to unreplicated writes: writes at `DC_ONE` that only one replica has.
+//! Decides what happens to unreplicated writes, which are writes at `DC_ONE` that only one replica
+//! has.
 //!
 //! A leader can [merge](crate::merge) them only if its log reaches back to the entry at which the
 //! two logs have diverged. That is not so if the leader has restarted since. The replica with the
-//! writes then announces a follower whose log does reach back, the *lender*, and the leader fetches
-//! the earlier entries from that follower.
+//! writes then names a follower whose log does reach back, the *lender*. The leader fetches the
+//! earlier entries from the lender.
 
 use dynomite_protocol::order::{LogIndex, LoneWrites, LossCause, OrderPosition};
 
@@ -25,8 +26,9 @@ fn shared_with(log: &Log, peer: &Status, first: LogIndex) -> Option<LogIndex> {
     common.filter(|_| is_related).map(|it| it.number)
 }
 
-/// Whether a peer's log ends with entries of an unelected leader. This approximates "has
-/// acknowledged writes", which a heartbeat does not count because that takes a scan of the log.
+/// Whether a peer's log ends with entries from a leader without a majority (an unelected leader).
+/// Such a peer probably has acknowledged writes that are not committed. Heartbeats do not count
+/// those writes, because that takes a scan of the log.
 fn ends_unelected(peer: &Status) -> bool {
     peer.position.is_some_and(|it| it.last > it.elected.number)
 }
@@ -43,9 +45,9 @@ fn is_stranded(view: &View, peer: &Status) -> bool {
     ends_unelected(peer) && statuses.any(is_out_of_reach)
 }
 
-/// A follower with the older entries that the leader needs to merge this replica's writes. Its
-/// store must be `fit`: otherwise its clock may have been wrong, and its entries may have wrong
-/// expiry times.
+/// Returns a follower that has the older entries that the leader needs to merge this replica's
+/// writes. The follower's store must be `fit`. Otherwise its clock may have been wrong, and its
+/// entries may have wrong expiry times.
 pub(crate) fn lender(view: &View) -> Option<NodeId> {
     let log = view.life.log()?;
     let has_hope = view
@@ -67,8 +69,9 @@ pub(crate) fn lender(view: &View) -> Option<NodeId> {
     able.next().map(|it| it.state.id)
 }
 
-/// The follower that another replica has announced as its lender, and the entries that this leader
-/// needs from it for that replica's merge.
+/// Returns a follower from which this leader should fetch older entries, and the range of those
+/// entries. Another replica has named that follower as its `lender`, because the leader needs the
+/// entries to merge that replica's writes.
 pub(crate) fn loan<'a>(view: &View<'a>) -> Option<(&'a Peer, Span)> {
     let (leader, log) = view.role.leader().zip(view.life.log())?;
     view.group
@@ -89,8 +92,8 @@ pub(crate) fn loan<'a>(view: &View<'a>) -> Option<(&'a Peer, Span)> {
         })
 }
 
-/// The last entry of this log that is committed or merged, or that a peer for which `counts` holds
-/// also has.
+/// Returns the last entry of this log that does not exist only here. It is committed, or the leader
+/// has merged it, or a peer for which `counts` holds also has it.
 fn last_shared_with(view: &View, log: &Log, counts: fn(&Status) -> bool) -> LogIndex {
     let statuses = view.group.peers().filter_map(Peer::status);
     let statuses = statuses.filter(|it| counts(it));
@@ -105,7 +108,8 @@ pub(crate) fn lone_writes(view: &View) -> Option<LoneWrites> {
     let log = view.life.log()?;
     let shared = last_shared_with(view, log, |_| true);
     let serves = |it: &Status| !it.state.is_away() && !following::needs_copy(view);
-    // A node that has just started may never have reached a voter that serves.
+    // Assume that an unknown voter could take over the writes, because a node that has just started
+    // may never have reached a voter that serves.
     let is_unknown = |it: &Peer| it.last_word().is_none();
     (shared < log.last()).then(|| LoneWrites {
         count: log.acknowledged_writes_after(shared),
@@ -118,8 +122,8 @@ pub(crate) fn lone_writes(view: &View) -> Option<LoneWrites> {
 /// Whether a serving peer has writes that this replica's log does not have, or has recently become
 /// unreachable and so may have such writes.
 pub(crate) fn awaits_writes(view: &View) -> bool {
-    // A rack that was removed waits for nothing, because the other racks no longer list it as a
-    // peer.
+    // Do not wait if this rack was removed from the ring, because the other racks no longer list it
+    // as a peer.
     let Some(log) = view.life.log().filter(|_| view.group.votes()) else {
         return false;
     };
@@ -128,8 +132,9 @@ pub(crate) fn awaits_writes(view: &View) -> bool {
     view.group.peers().any(|peer| {
         let is_apart = |it: &Status| {
             let has_more = it.position.is_some_and(|at| {
-                // A deposed leader continues to write in its elected term. The current leader has
-                // all entries of its own term.
+                // Count extra entries of any term but the current leader's, because a deposed
+                // leader continues to write in its old term. The current leader has all entries of
+                // its own term.
                 let is_deposed = Some(at.term) != term;
                 match shared_with(log, it, LogIndex::ZERO) {
                     Some(shared) => shared < at.last && (ends_unelected(it) || is_deposed),
@@ -138,8 +143,8 @@ pub(crate) fn awaits_writes(view: &View) -> bool {
             });
             has_more && (term.is_none() || it.state.leads() != term)
         };
-        // After a partition, the first heartbeats to arrive are stale, because they have waited in
-        // the connection.
+        // Trust only a recent heartbeat. After a partition, the first heartbeats to arrive are
+        // stale, because they have waited in the connection.
         let current = peer.heard().filter(|_| peer.has_heard_recently(view.now));
         peer.last_word().is_some_and(|it| !it.state.is_away())
             && current.map_or(peer.silent_ticks() < MERGE_TIMEOUT_TICKS, is_apart)
@@ -150,8 +155,8 @@ pub(crate) fn awaits_writes(view: &View) -> bool {
 /// leader with a diverging log could neither undo them, nor merge what this replica writes on top
 /// of them.
 pub(crate) fn is_unmergeable(view: &View) -> bool {
-    // An elected leader's entries can be overwritten only after an election, which needs other
-    // replicas that serve.
+    // Entries of an elected leader are a problem only if another replica serves. They can be
+    // overwritten only after an election, which needs such a replica.
     let mut statuses = view.group.peers().filter_map(Peer::last_word);
     let has_rival = statuses.any(|it| !it.state.is_away());
     view.life.log().is_some_and(|log| {
@@ -159,13 +164,13 @@ pub(crate) fn is_unmergeable(view: &View) -> bool {
     })
 }
 
-/// The acknowledged writes that are lost if this log is dropped now. They survive if all replicas
-/// stop, because the freshest files are then used.
+/// Returns the number of acknowledged writes that are lost if this log is dropped now, with the
+/// cause. No writes are lost if all replicas stop, because the restart then uses the newest files.
 pub(crate) fn loss(view: &View) -> Option<(LossCause, u64)> {
     let log = view.life.log().filter(|_| !view.life.has_ended())?;
     let (cause, writes) = if view.lag.ticks_out_of_reach().is_some() {
-        // Only a peer with a majority counts. Any other peer may have to discard these entries too,
-        // and would record only the writes that it has answered itself.
+        // Count a write as safe only if a leader with a majority has it. Any other peer may have to
+        // discard these entries too, and would record only the writes that it has answered itself.
         let last = last_shared_with(view, log, |it| it.state.has_majority());
         (LossCause::Unmerged, log.acknowledged_writes_after(last))
     } else {
@@ -187,22 +192,22 @@ pub(crate) fn has_ended_alone(now: Now, log: Option<&Log>, peer: &Peer, status: 
     })
 }
 
-/// The incarnation of a peer that is cut off, and may have accepted writes since its last
-/// heartbeat.
+/// If this peer is cut off and may have accepted writes since its last heartbeat, returns the id of
+/// its process.
 pub(crate) fn run_that_is_alone(peer: &Peer) -> Option<NodeId> {
     let last = peer.last_word().filter(|it| it.state.is_active())?;
     (peer.silent_ticks() >= STALL_TIMEOUT_TICKS).then_some(last.state.id)
 }
 
-/// Whether different entries have committed in place of a peer's last entries. A peer that has
-/// stopped never joins the leader, so those entries are not merged.
+/// Whether different entries have committed in place of a stopped peer's last entries. That peer
+/// never joins the leader again, so the writes in its entries are lost.
 fn has_dropped_suffix(log: &Log, peer: &Status) -> bool {
     let end = peer.position.map(|it| it.last.min(log.committed()));
     if let Some(shared) = shared_with(log, peer, LogIndex::ZERO) {
         return Some(shared) < end;
     }
-    // The logs share no known entry. The peer may have missed the first election, or it has led and
-    // this log has compacted its last commit.
+    // The logs share no known entry, so judge by the peer's position alone. Either the peer has
+    // missed the first election, or it was the leader and this log has compacted its last commit.
     let has_led = |at: OrderPosition| at.term.leader == peer.state.id.0 && at.last > at.committed;
     (ends_unelected(peer) || peer.position.is_some_and(has_led)) && end > Some(LogIndex::ZERO)
 }

@@ -1,11 +1,11 @@
-//! The decisions of a replica. Each is a function of the read-only [`View`](crate::view::View), and only
-//! [`Replica`](crate::Replica) carries it out.
+//! Makes a replica's decisions. Each decision is a function of the read-only
+//! [`View`](crate::view::View), and only [`Replica`](crate::Replica) carries it out.
 //!
 //! | module | decides |
 //! |---|---|
 //! | `election` | when a replica votes, becomes a candidate, wins, and is deposed |
 //! | `admission` | when the votes and confirmations of a restarted replica count again |
-//! | `durability` | which position the files of a durable ring record |
+//! | `durability` | which log position the store's files record, in a ring that syncs each write |
 //! | `announcement` | what a replica's heartbeats report |
 //! | `following`, `reading` | from which replica it gets entries, in the home and outside |
 //! | `merging` | what becomes of writes at `DC_ONE` that no other replica has |
@@ -14,7 +14,7 @@
 //! | `handover` | when a leader transfers its leadership |
 //! | `slowness` | when a replica is much slower than its peers |
 //! | `epoch` | which datacenter may elect a leader |
-//! | `resume` | whether a restarted node resumes from its files |
+//! | `resume` | whether a restarted node catches up from its own files, or makes a full copy |
 
 pub(crate) mod admission;
 pub(crate) mod announcement;

@@ -1,14 +1,15 @@
-//! When follower reads are allowed; see `request/rack_reads.rs`. In any unusual state, reads go to
-//! the leader.
+//! Decides when a follower may answer quorum reads from its own store; see `request/rack_reads.rs`.
+//! In any unusual state, reads go to the leader.
 
 use crate::interface::Attempt;
 use crate::store::StorePhase;
 use crate::view::View;
 
-/// The follower's session, if follower reads are allowed: its store must hold what the leader's
-/// store held at the same entry.
+/// Returns the id of the follower's replication session, if follower reads are allowed. They are
+/// allowed only if the follower's store holds what the leader's store held at the same entry.
 pub(crate) fn attempt(view: &View) -> Option<Attempt> {
-    // Until it has caught up, its store may have the keys of an uncommitted suffix.
+    // Require that the follower has caught up. Until then, its store may have values from entries
+    // that the leader does not have.
     let follower = view
         .role
         .follower()
@@ -25,7 +26,8 @@ pub(crate) fn attempt(view: &View) -> Option<Attempt> {
     let is_quick = view.phase == StorePhase::Following
         && view.health.unresponsive_ticks < 2
         && view.is_in_sync();
-    // A store whose clock is behind would show a key after its expiry, until the leader deletes it.
+    // Require that the clocks agree. A store whose clock is behind would show a key after its
+    // expiry, until the leader deletes the key.
     let is_punctual = leader.has_same_time();
     let may_read = status.gives_read_index && view.config.serves && view.has_quorum();
     follower

@@ -1,4 +1,6 @@
-//! From which replica of the home a reader gets its entries, and when the reader needs a full copy.
+//! Decides from which replica of the home a *reader* gets its entries, and when it needs a full
+//! copy. A reader is a replica in another datacenter, and the replica that it reads from is its
+//! *source*.
 
 use dynomite_protocol::order::{EntryId, LogIndex, OrderPosition, Term};
 
@@ -7,8 +9,9 @@ use crate::interface::CallerId;
 use crate::remote::Channel;
 use crate::view::View;
 
-/// The replicas that a reader may read from: those whose commits belong to the current epoch. In a
-/// switchover, the next home also reads the previous epoch, up to its seal.
+/// Returns the replicas that a reader may read from: those whose commits were made under the
+/// current home. During a planned change of home, the next home also reads from the previous home,
+/// up to that home's final entry.
 pub(crate) fn sources<'a>(view: &View<'a>) -> impl Iterator<Item = &'a Channel> + use<'a> {
     let (known, own) = (epoch::in_force(view), view.remotes.own());
     view.remotes.channels().filter(move |channel| {
@@ -27,7 +30,7 @@ pub(crate) fn sources<'a>(view: &View<'a>) -> impl Iterator<Item = &'a Channel> 
     })
 }
 
-/// The channel to the home's leader, and its term.
+/// Returns the connection to the home's leader, and that leader's term.
 pub(crate) fn leader(view: &View) -> Option<(CallerId, Term)> {
     let serving = sources(view).filter(|it| it.serves());
     serving
@@ -45,8 +48,9 @@ pub(crate) fn misses_datacenter(view: &View) -> bool {
     sources(view).any(|it| it.hears_others_than(heard))
 }
 
-/// The source to read from now. The leader is preferred because it saves a hop, but a reader that
-/// is catching up stays with its current source.
+/// Chooses the replica of the home from which this replica gets its entries (its *source*). The
+/// leader is preferred because it saves a hop. But a replica that is catching up stays with its
+/// current source.
 pub(crate) fn choose_source(view: &View) -> Option<CallerId> {
     let (reader, log) = (view.role.reader()?, view.life.log()?);
     let rank = |channel: &&Channel| {
@@ -59,9 +63,9 @@ pub(crate) fn choose_source(view: &View) -> Option<CallerId> {
         let has_more = channel
             .position()
             .is_some_and(|it| it.committed > log.committed());
-        // Do not keep a source that neither serves nor has accepted us. A restarted source sends
-        // nothing before its next commit, and in a switchover that commit may depend on this
-        // reader.
+        // Do not keep a source that neither serves nor has accepted this replica's subscription. A
+        // restarted source sends nothing before its next commit, and during a change of home that
+        // commit may depend on this replica.
         let is_kept = is_present && (channel.serves() || reader.accepted_source().is_some());
         let last_commit = channel
             .position()
@@ -84,18 +88,19 @@ pub(crate) fn choose_source(view: &View) -> Option<CallerId> {
         .map(Channel::caller)
 }
 
-/// Whether a reader needs a full copy: the home serves, but no replica there has the entries that
-/// follow the reader's log.
+/// Whether this replica outside the home needs a full copy. It does if the home serves, but no
+/// replica there has the entries that it needs next.
 pub(crate) fn needs_copy(view: &View) -> bool {
     let Some((reader, log)) = view.role.reader().zip(view.life.log()) else {
         return false;
     };
-    // This log's last commits may come from a replica that the home has since given up in a
-    // takeover. Such a source must not count.
+    // Find the home's latest term, to ignore replicas that are left behind in an earlier term. This
+    // log's last commits may come from such a replica, which the home has since given up.
     let serving = sources(view).filter(|it| it.serves());
     let states = serving.filter_map(|it| Some(it.peer().heard()?.state));
     let latest = states.filter_map(|it| it.leads().or(it.follows())).max();
-    // Until a new leader has written its first entry, every log ends in an earlier term.
+    // Use that term only once some log has an entry of it. Until a new leader has written its first
+    // entry, every log ends in an earlier term.
     let mut positions = sources(view).filter_map(Channel::position);
     let latest = latest.filter(|term| positions.any(|it| it.elected.term >= *term));
     let is_left_behind =
@@ -105,8 +110,8 @@ pub(crate) fn needs_copy(view: &View) -> bool {
             && !it.position().is_some_and(is_left_behind)
             && !it.peer().hangs()
     };
-    // The next home has every write once it has read the seal, even if the former home has lost its
-    // data since.
+    // The next home needs no copy once it has read the former home's final entry. It then has every
+    // write, even if the former home has lost its data since.
     epoch::inheritance(view).is_none()
         && sources(view)
             .any(|it| it.serves() || it.peer().heard().is_some_and(|it| it.state.has_majority()))
@@ -119,9 +124,9 @@ pub(crate) fn has_other_base(view: &View) -> bool {
     (view.life.log()).is_some_and(|log| positions.all(|it| it.base != log.base()))
 }
 
-/// The entry after which this log has only entries that changed nothing and that the home does not
-/// have. A former home has such entries if it held an election after its seal. Dropping them avoids
-/// a full copy.
+/// If this log ends with entries that changed nothing and that the home does not have, returns the
+/// entry before them. Dropping those entries avoids a full copy. A former home has such entries if
+/// it held an election after it had handed over.
 pub(crate) fn before_void_suffix(view: &View) -> Option<EntryId> {
     let log = view
         .life

@@ -1,5 +1,6 @@
-//! When a follower confirms [infallible](crate::EffectFormat::is_infallible) entries on receipt,
-//! before its store has executed them, as a Raft follower does.
+//! Decides when a follower confirms entries on receipt, before its store has executed them, as a
+//! Raft follower does. That applies only to entries whose commands [cannot
+//! fail](crate::EffectFormat::is_infallible).
 //!
 //! For a moment, such an entry is only in the memory of the follower's engine. So a follower does
 //! this only while all replicas are healthy.
@@ -10,16 +11,18 @@ use crate::group::Peer;
 use crate::store::{StorePhase, Syncing};
 use crate::view::View;
 
-/// The term whose entries this replica may confirm on receipt.
+/// Returns the term whose entries this replica may confirm on receipt, or `None` if it must wait
+/// for its store.
 pub(crate) fn term(view: &View) -> Option<Term> {
     let term = view.role.follower().filter(|it| it.has_joined())?.term();
-    // A durable ring needs each confirmed entry on disk, and local writes in linked datacenters
-    // build on the data in the store.
+    // Exclude a ring that syncs writes to disk, because it needs each confirmed entry on disk.
+    // Exclude linked datacenters too, because their local writes build on the data in the store.
     let is_plain = view
         .config
         .desired
         .is_some_and(|it| !it.is_durable && it.home.is_none());
-    // A user who configures a sync for each write expects answered writes to be in the files.
+    // Exclude a store that is configured to sync each write, because its user expects answered
+    // writes to be in the files.
     let syncs = view.health.syncing == Syncing::Always;
     let is_ready = view.config.serves
         && view.admission.is_granted()

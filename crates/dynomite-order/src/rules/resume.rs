@@ -1,5 +1,5 @@
-//! A restarted node on standby *resumes*: it catches up from the applied position in its store,
-//! instead of copying a donor.
+//! Decides whether a restarted node can *resume*: catch up from the log position that is saved in
+//! its store, instead of copying a donor. The node does not serve meanwhile.
 //!
 //! ```text
 //!   Off ─ resume() ─▶ Reading ─ a valid position ─▶ CatchingUp ─ the node serves ─▶ Off
@@ -15,8 +15,8 @@ use crate::state::{Admission, Refusal, Resume, Role};
 use crate::store::StorePhase;
 use crate::view::View;
 
-/// The history of the files that the store may still be loading. The other replicas wait for those
-/// files as long as they would wait for a replica that is down.
+/// Returns the cluster id (`history`) of the files that the store may still be loading. The other
+/// replicas wait for those files as long as they would wait for a replica that is down.
 pub(crate) fn history_of_files(view: &View) -> Option<u64> {
     let Admission::Suspended(debt) = view.admission else {
         return None;
@@ -24,7 +24,8 @@ pub(crate) fn history_of_files(view: &View) -> Option<u64> {
     let wait = view.config.desired.and_then(|it| it.wait);
     let is_refused = match view.resume {
         Resume::Refused(Refusal::Interrupted) => false,
-        // A durable ring tries to resume again, unless a donor has everything that the files have.
+        // In a ring that syncs writes to disk, these refusals are not final. The node tries to
+        // resume again, unless a donor has everything that its files have.
         Resume::Refused(Refusal::NoLeader | Refusal::TooFar) => !view.recovers_from_disk(),
         other => matches!(other, Resume::Refused(_)),
     };
@@ -47,16 +48,16 @@ fn has_caught_up(view: &View) -> bool {
         .filter(|(state, _)| state.leads().is_some())
         .peekable();
     match view.role {
-        // The old home has handed over to this datacenter, and no leader can be elected until the
-        // replicas here serve.
+        // Count as caught up if the old home has just handed over to this datacenter, because no
+        // leader can be elected until the replicas here serve.
         Role::Waiting | Role::Reader(_) if epoch::awaits_first_leader(view) => {
             view.phase == StorePhase::Following
         }
-        // If the files are ahead of every leader, copying a leader would destroy writes that only
-        // these files may still have.
+        // Count as caught up if the files are ahead of every leader. Copying a leader would destroy
+        // writes that only these files may still have.
         Role::Waiting => {
-            // Do not serve if the others form a majority: they have all committed writes, and could
-            // not fetch this replica's further writes.
+            // Do not serve if the other replicas form a majority. They have all committed writes,
+            // and could not fetch this replica's further writes.
             let others = view
                 .group
                 .voters()
@@ -75,15 +76,17 @@ fn has_caught_up(view: &View) -> bool {
     }
 }
 
-/// Whether a replica of a durable ring that has all its confirmed entries should vote before it
-/// makes a full copy. Without its vote, the former leader would have to win, and all other replicas
-/// would have to copy that leader.
+/// Whether this replica should wait to vote before it makes a full copy. That applies in a ring
+/// that syncs writes to disk, if the replica has all entries that it has confirmed. Without its
+/// vote, the former leader would have to win, and all other replicas would have to copy that
+/// leader.
 fn may_help_to_elect(view: &View) -> bool {
     let mut terms = view.group.states().filter_map(PeerState::leads);
     view.recovers_from_disk() && admission::has_paid_debt(view) && !terms.any(Term::is_elected)
 }
 
-/// The state after one more tick.
+/// Returns the state of the restarted node's catch-up after one more tick. The node gives up if it
+/// cannot get the missing entries, or makes no progress.
 pub(crate) fn tick(view: &View) -> Resume {
     let Resume::CatchingUp {
         from,

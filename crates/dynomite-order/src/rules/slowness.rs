@@ -1,6 +1,6 @@
-//! When a replica is much slower than its peers. Each replica measures its own delays, and reads
-//! its peers' delays in their heartbeats. A peer of an older release reports no delays, and so
-//! never counts as faster.
+//! Decides when a replica is much slower than its peers. Each replica measures its own delays, and
+//! reads its peers' delays in their heartbeats. A peer of an older release reports no delays, and
+//! so never counts as faster.
 
 use crate::group::Peer;
 use crate::interface::{Bottleneck, Delays};
@@ -10,19 +10,20 @@ use crate::view::View;
 
 /// A replica is slow if one of its delays is this many times the longest delay of a peer.
 const MUCH_SLOWER: u32 = 5;
-/// A replica stays slow while a delay is this many times the peer's delay of the same kind. The
-/// factor is lower because the peers have their full load again after the leadership transfer, and
+/// A slow replica stays slow while one of its delays is this many times a peer's delay of the same
+/// kind. This factor is lower, because the peers have more load after the leadership transfer, and
 /// so longer delays.
 const STILL_SLOWER: u32 = 2;
 
-/// The part in which this replica is much slower than some peer that could lead.
+/// Returns the component (engine, store or network) in which this replica is much slower than some
+/// peer that could lead.
 pub(crate) fn bottleneck(view: &View, reading: Reading) -> Option<Bottleneck> {
     view.group
         .voters()
         .find_map(|peer| beside(view, reading, peer))
 }
 
-/// The part in which this replica is much slower than `peer`, if that peer could lead.
+/// Returns the component in which this replica is much slower than `peer`, if that peer could lead.
 pub(crate) fn beside(view: &View, reading: Reading, peer: &Peer) -> Option<Bottleneck> {
     let theirs = peer.heard().filter(|it| it.state.can_lead())?.delays?;
     let own = if view.role.leader().is_some() {
@@ -30,8 +31,8 @@ pub(crate) fn beside(view: &View, reading: Reading, peer: &Peer) -> Option<Bottl
     } else {
         reading.delays
     };
-    // With only two replicas, both measure the same round trip, so it does not show which of them
-    // is slow.
+    // Compare network delays only if a third replica is reachable. Two replicas measure the same
+    // round trip, so it does not show which of them is slow.
     let has_third = view.group.voters().filter_map(Peer::heard).count() > 1;
     let parts = || {
         Bottleneck::ALL

@@ -1,4 +1,5 @@
-//! The states of a replica: whether it is in the order, where its data came from, and its role.
+//! Defines the states of a replica: whether it takes part in leader-based replication (the
+//! *order*), where its data came from, and its role.
 
 mod admission;
 mod resume;
@@ -14,8 +15,8 @@ use crate::leader::Leader;
 use crate::log::{Cursor, Log};
 use crate::remote::Reader;
 
-/// The replica's lifecycle: whether it takes part in the order, and so has a log that describes its
-/// store's data.
+/// The replica's lifecycle. It says whether the replica takes part in leader-based replication, and
+/// so has a log that describes its store's data.
 ///
 /// ```text
 ///   any state ── begin, adopt ──▶ Ordered ── the last entry ──▶ Ended ── the timeout ──▶ Off
@@ -30,8 +31,8 @@ pub(crate) enum Life {
     /// The store's data became unknown while the node served. `overrun` says that the store had
     /// requests in flight.
     Lost { overrun: bool },
-    /// The order was switched off at this time. The log is kept for a while, to answer retried
-    /// requests.
+    /// Leader-based replication was switched off at this time. The log is kept for a while, to
+    /// answer retried requests.
     Ended(Log, Duration),
 }
 
@@ -56,7 +57,7 @@ impl Life {
         self.log().filter(|log| log.has_base())
     }
 
-    /// The log, also for a while after the order has ended.
+    /// Returns the log, also for a while after leader-based replication was switched off.
     pub(crate) fn last_log(&self) -> Option<&Log> {
         match self {
             Self::Ordered(log) | Self::Ended(log, _) => Some(log),
@@ -72,19 +73,22 @@ impl Life {
         }
     }
 
-    /// Goes from `Ordered` to `Off`. Other states stay.
+    /// Removes and returns the log, which changes the state from `Ordered` to `Off`. In any other
+    /// state, does nothing.
     pub(crate) fn take_log(&mut self) -> Option<Log> {
         let log = std::mem::take(self.log_mut()?);
         *self = Self::Off;
         Some(log)
     }
 
-    /// The number of the last entry; 0 outside the order.
+    /// Returns the index of the last entry, or 0 if the replica has no active log.
     pub(crate) fn last(&self) -> LogIndex {
         self.log().map_or(LogIndex::ZERO, Log::last)
     }
 
-    /// Whether the store has salvaged values that no leader has replaced or adopted yet.
+    /// Whether the store may have wrong values that no leader has replaced or adopted yet. It has
+    /// kept (*salvaged*) them after it rejected a replicated command, because no leader could
+    /// repair it.
     pub(crate) fn has_salvaged_values(&self, role: &Role) -> bool {
         self.log().is_some_and(Log::ends_in_salvage)
             && role.leader().is_none()
@@ -107,19 +111,21 @@ impl Life {
 /// Where the store's data came from, which determines what the replica may have forgotten.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Source {
-    /// The replica began the order with its own data.
+    /// The replica had this data itself when leader-based replication was switched on.
     Own,
     /// The data is a copy, so the replica may have forgotten its vote in the first election.
     Copy,
-    /// A copy that was made at the time `at`. The request ids up to `entry` are unknown until a
-    /// leader sends them.
+    /// A full copy that was made at the time `at`. The replica does not know the ids of the
+    /// requests up to `entry` until a leader sends them, so it cannot recognise their retries.
     FreshCopy { entry: LogIndex, at: Duration },
-    /// A copy without request ids, after all requests from before the copy have timed out.
+    /// A full copy whose request ids are still unknown. All requests from before the copy have
+    /// timed out, so they will not be retried.
     AgedCopy { entry: LogIndex },
 }
 
 impl Source {
-    /// The entry up to which request ids are unknown; 0 if all are known.
+    /// Returns the entry up to which this replica does not know the request ids, or 0 if it knows
+    /// all.
     pub(crate) fn unknown_ids(self) -> LogIndex {
         match self {
             Self::FreshCopy { entry, .. } | Self::AgedCopy { entry } => entry,
@@ -139,8 +145,9 @@ impl Source {
         !matches!(self, Self::FreshCopy { entry, .. } if entry > LogIndex::ZERO)
     }
 
-    /// Turns a fresh copy into an aged copy after one request timeout, and returns whether that
-    /// happened now. Any request that has arrived during that wait may be in the copy already.
+    /// Changes `FreshCopy` to `AgedCopy` after one request timeout, and returns whether that
+    /// happened now. The caller must then fail the writes that have arrived meanwhile, because the
+    /// copy may already include them.
     pub(crate) fn age(&mut self, now: Duration, timeout: Duration) -> bool {
         match *self {
             Self::FreshCopy { entry, at } if entry > LogIndex::ZERO && now >= at + timeout => {
@@ -152,8 +159,8 @@ impl Source {
     }
 }
 
-/// Raft's server state. Unlike in Raft, "candidate" is not a role, because an unelected leader
-/// continues to serve while it is a candidate.
+/// Raft's server state. Unlike in Raft, "candidate" is not a role. A replica that leads without a
+/// majority continues to serve `DC_ONE` while it is a candidate.
 #[derive(Debug, Clone, Default)]
 pub(crate) enum Role {
     #[default]

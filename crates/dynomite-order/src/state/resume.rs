@@ -1,9 +1,9 @@
-//! The progress of a restarted node that resumes from its own files.
-//! [`rules::resume`](crate::rules::resume) has the steps.
+//! Tracks the progress of a restarted node that *resumes*: it catches up from its own files,
+//! instead of copying a donor. [`rules::resume`](crate::rules::resume) has the steps.
 
 use dynomite_protocol::order::LogIndex;
 
-/// Why a node cannot resume. The texts complete "it copies a replica, because".
+/// Why a node cannot resume. Each text completes the sentence "it copies a replica, because ...".
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refusal {
     #[error("its engine keeps no log on the volume")]
@@ -33,7 +33,8 @@ pub(crate) enum Resume {
     #[default]
     Off,
     Reading,
-    /// The node began at the entry `from`, and has been stuck at `applied` for `stalled` ticks.
+    /// The node is fetching the entries after `from`. Its store has reached `applied`, and has made
+    /// no progress for `stalled` ticks.
     CatchingUp {
         from: LogIndex,
         applied: LogIndex,

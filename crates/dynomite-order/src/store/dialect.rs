@@ -1,23 +1,26 @@
-//! The little that the order must know about the bytes that it replicates.
+//! Defines what the consensus must know about a store's requests, answers and *effects* (the
+//! commands that repeat a write on a follower). It treats them as opaque bytes otherwise.
 
 use std::collections::BTreeSet;
 
 use bytes::{Bytes, BytesMut};
 
-/// A home that cannot execute the requests of this datacenter.
+/// Describes why the home cannot execute this datacenter's requests, for the error that clients
+/// get.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AbsentHome {
     /// The home's name, if it is known.
     pub name: Option<String>,
-    /// This ring is detached, or has no link Secret.
+    /// Whether this ring has no link to the other datacenters, because it was detached or has no
+    /// link Secret.
     pub is_unlinked: bool,
-    /// The home is reachable and serves, but this replica has not caught up with it.
+    /// Set if the home is reachable and serves, but this replica has not caught up with it.
     pub is_reachable: bool,
 }
 
 /// The format of a store's effects. Concatenated effects must also be valid effects.
 pub trait EffectFormat {
-    /// Splits effects into their atomic parts. Only a repair calls it.
+    /// Splits effects into [`Unit`]s, the groups of commands that take effect together.
     fn units<'a>(&self, effects: &'a [u8]) -> Box<dyn Iterator<Item = Unit> + 'a>;
 
     /// The keys that a unit changes, without the keys that it only reads.
@@ -25,8 +28,8 @@ pub trait EffectFormat {
         unit.keys.clone()
     }
 
-    /// The keys to which a unit appends, with the position of each append, where positions must
-    /// increase, as the ids of a stream do.
+    /// Returns the keys to which a unit appends at a position that must increase, such as a stream
+    /// id. Each key comes with that position.
     fn positions(&self, _unit: &Unit) -> Vec<(Bytes, u128)> {
         Vec::new()
     }
@@ -39,43 +42,47 @@ pub trait EffectFormat {
     /// that produced them.
     fn shifted(&self, effects: &Bytes, ahead_ms: i64) -> Bytes;
 
-    /// Whether these effects can be replaced by the values of their keys, plus their flushes and
-    /// Pub/Sub messages. Otherwise a store that rejects a part of them needs a full copy.
+    /// Whether a store that has rejected a part of these effects can be repaired by sending it the
+    /// values of their keys, plus their flushes and Pub/Sub messages. Otherwise it needs a full
+    /// copy.
     fn is_repairable(&self, _effects: &[u8]) -> bool {
         false
     }
 
-    /// Whether effects are raw storage records, as in Kvrocks, and not commands. They then
-    /// overwrite another execution of their request, but are valid only on top of exactly the
-    /// records of the store that produced them.
+    /// Whether effects are raw storage records, as in Kvrocks, and not commands. Such records can
+    /// overwrite the result of another execution of their request. But they are valid only on top
+    /// of exactly the records of the store that produced them.
     fn is_physical(&self) -> bool {
         false
     }
 
-    /// The unit that removes those [physical](Self::is_physical) records of `unit` that another
-    /// execution of the same request might not overwrite. That execution is applied next, and
-    /// writes each key again.
+    /// Returns commands that undo the [raw storage records](Self::is_physical) in `unit`, so that
+    /// another execution of the same request can replace them. That execution is applied next, and
+    /// writes each key again. So only the records that it might not overwrite are removed.
     fn undoing(&self, _unit: &Unit) -> Option<Unit> {
         None
     }
 
-    /// Whether these effects succeed whatever their keys hold, in a store of the same version as
-    /// the store that produced them.
+    /// Whether these replicated commands succeed whatever their keys hold, as a plain `SET` does.
+    /// The store must have the same version as the store that produced them.
     fn is_infallible(&self, _effects: &[u8]) -> bool {
         false
     }
 
-    /// Whether these effects would be wrong in a store that has loaded a backup from before them.
+    /// Whether these replicated commands would be wrong if they were replayed on a store that has
+    /// loaded an earlier backup.
     fn changes_layout(&self, _effects: &[u8]) -> bool {
         false
     }
 
-    /// Whether a faulty store could leave a key of this write out of its effects.
+    /// Whether a faulty store could leave a key of this write out of the commands that it
+    /// replicates.
     fn may_lose_keys(&self, _payload: &[u8]) -> bool {
         false
     }
 
-    /// The name of one of a unit's commands, for logs and reports. It contains no user data.
+    /// Returns the name of a replicated command, for logs and reports. The name contains no user
+    /// data.
     fn name_of(&self, _command: &[u8]) -> Option<String> {
         None
     }
@@ -97,10 +104,11 @@ pub trait Dialect {
         }
     }
 
-    /// The answer that reports a failure.
+    /// Encodes the error reply for a failure.
     fn error(failure: Failure) -> Bytes;
 
-    /// The error of a request that needs the home. `was_sent` says that the home may have executed it.
+    /// Encodes the error reply for a request that fails because the home is unavailable. `was_sent`
+    /// says that the home may have executed the request.
     fn no_home(home: &AbsentHome, was_sent: bool) -> Bytes;
 }
 
@@ -114,10 +122,10 @@ pub enum Failure {
     /// The operation was executed. Its answer was too large for the log, and was lost with a
     /// replica.
     AnswerLost,
-    /// The operation is heavy and was in flight when a store failed, so it is not retried. It may
-    /// have been executed.
+    /// The operation is slow or large, and was in flight when a store failed. It may have caused
+    /// that failure, so it is not retried. It may have been executed.
     NotSentAgain,
-    /// A local write was not executed, because too many are pending.
+    /// A write was not executed, because too many local writes are waiting to be sent to the home.
     JournalFull,
 }
 
@@ -127,12 +135,12 @@ pub struct Unit {
     pub commands: Vec<Bytes>,
     /// The keys that the commands read or change.
     pub keys: Vec<Bytes>,
-    /// The unit changes more than its keys, as a flush does.
+    /// Whether the commands change more than the listed keys, as a flush does.
     pub unbounded: bool,
     /// The commands among `commands` that delete all keys, or all keys of a database. Each can be executed alone.
     pub flushes: Vec<Bytes>,
-    /// The commands among `commands` that change a definition without a key, such as a search index. No repair
-    /// undoes them.
+    /// The commands among `commands` that change a definition without a key, such as a search
+    /// index. Restoring the values of keys cannot undo them.
     pub definitions: Vec<Bytes>,
     /// The commands among `commands` that publish a message.
     pub messages: Vec<Bytes>,
@@ -145,8 +153,8 @@ impl Unit {
         }
     }
 
-    /// Writes the flushes and the changes of definitions, which restoring the values of keys cannot
-    /// replace.
+    /// Appends the unit's flushes and changes of definitions to `out`. They must always be
+    /// executed, because restoring the values of keys cannot replace them.
     pub(crate) fn write_keyless(&self, out: &mut BytesMut) {
         for command in self.flushes.iter().chain(&self.definitions) {
             out.extend_from_slice(command);
@@ -159,7 +167,8 @@ impl Unit {
         }
     }
 
-    /// Whether the unit has a `damaged` key. If so, all its keys are added to `damaged`.
+    /// Whether the unit uses a key in `damaged`, the set of keys with wrong values. If so, its
+    /// results may be wrong too, so all its keys are added to that set.
     pub(crate) fn spreads(&self, damaged: &mut BTreeSet<Bytes>) -> bool {
         let spreads = self.keys.iter().any(|key| damaged.contains(key));
         if spreads {

@@ -1,4 +1,5 @@
-//! The interface to the store, which is Raft's replicated state machine.
+//! Defines the interface to the store, which is Raft's replicated state machine. A leader's store
+//! reports *effects*: deterministic commands that repeat its changes on the followers.
 
 mod dialect;
 
@@ -11,7 +12,7 @@ use crate::interface::{Attempt, CutId, Now, Operation};
 /// The data of one replica. No method blocks: a store works through its calls in order, and reports
 /// its progress through [`phase`](Self::phase), [`applied`](Self::applied) and its events.
 ///
-/// The order relies on two guarantees:
+/// The consensus relies on two guarantees:
 ///
 /// * A following store changes only by what it is [fed](Self::feed).
 /// * A leading store reports every change, including expiries, in [`StoreEvent::Executed`].
@@ -34,8 +35,8 @@ pub trait Store {
     /// Whether the store has executed everything that it was sent, and has reported all effects.
     fn is_idle(&self) -> bool;
 
-    /// Present while a reply from the store is outstanding: a number that changes whenever the
-    /// store replies to anything.
+    /// `Some` while a reply from the store is outstanding. The number changes whenever the store
+    /// replies to anything.
     fn awaited_answer(&self) -> Option<u64>;
 
     /// Whether [`poll_event`](Self::poll_event) has an event.
@@ -44,7 +45,8 @@ pub trait Store {
     /// Removes and returns the store's oldest event.
     fn poll_event(&mut self) -> Option<StoreEvent>;
 
-    /// Called with each tick of the replica. See [`OrderPosition::in_sync`].
+    /// Called with each tick of the replica. `is_in_sync` says whether the replica is in sync with
+    /// its leader; see [`OrderPosition::in_sync`].
     fn tick(&mut self, is_in_sync: bool);
 
     /// Makes the store a follower. Its data is the result of the entries up to `applied`.
@@ -53,25 +55,27 @@ pub trait Store {
     /// Makes the store a leader. Called only while it follows and is idle.
     fn promote(&mut self);
 
-    /// Begins the demotion, which stops all changes of the store's data. Called repeatedly while
-    /// the store is still leading.
+    /// Begins to turn the leading store into a follower, which stops all changes of its data.
+    /// Called repeatedly while the store is still leading.
     fn demote(&mut self);
 
-    /// Makes the store a follower again at entry `last`, once all its effects were polled. Called
-    /// repeatedly until it follows.
+    /// Makes the store a follower again at entry `last`, once all its changes were polled as
+    /// events. Called repeatedly until it follows.
     fn finish_demotion(&mut self, now: Now, last: LogIndex);
 
-    /// Takes the store out of the order, so that it accepts writes from other sources again.
+    /// Ends the consensus' control of the store, so that the store accepts writes from other
+    /// sources again.
     fn release(&mut self);
 
     /// Abandons all work in flight, and detaches the store at once. Its data stays as it is.
     fn reset(&mut self);
 
-    /// While following: executes the effects of the entries up to `number`, and updates the applied
-    /// position as `marking` says.
+    /// While following: executes the replicated commands of the entries up to `number`. `marking`
+    /// says how to update the log position that is saved in the store (the *applied position*).
     fn feed(&mut self, effects: Vec<Bytes>, number: LogIndex, marking: Marking);
 
-    /// While detached: reads the store's applied position, for [`StoreEvent::AppliedPosition`].
+    /// While detached: reads the log position that is saved in the store, and reports it in
+    /// [`StoreEvent::AppliedPosition`].
     fn read_applied_position(&mut self);
 
     /// While following: the last entry that the store has executed. `None` in other phases.
@@ -89,8 +93,8 @@ pub trait Store {
     /// many reads are in flight.
     fn read(&mut self, ticket: ReadTicket, payload: &Bytes) -> bool;
 
-    /// A read request that tells the leader's store which keys were read here since the last call.
-    /// It is empty unless the eviction policy depends on key usage, as LRU does.
+    /// Returns a read request that tells the leader's store which keys were read here since the
+    /// last call. It is empty unless the eviction policy depends on key usage, as LRU does.
     fn take_uses(&mut self) -> Bytes;
 
     /// Whether the store leads and can accept another operation now.
@@ -102,27 +106,29 @@ pub trait Store {
         true
     }
 
-    /// While leading: adds an operation to the open batch. A batch must not mix quorum writes with
-    /// `DC_ONE` writes, because a merge replays only `DC_ONE` writes, and always replays whole
-    /// entries.
+    /// While leading: adds an operation to the open batch, which becomes one log entry. A batch
+    /// must not mix quorum writes with `DC_ONE` writes. After a partition, the next leader replays
+    /// only `DC_ONE` writes, and always replays whole entries.
     ///
-    /// A read that runs aside, on a separate connection, joins the batch that is open when its
+    /// A read that runs on a separate connection to the store joins the batch that is open when its
     /// answer arrives. So its entry follows all writes that it can have seen.
     fn execute(&mut self, operation: &Operation, requester: Requester);
 
-    /// While leading with no open batch: executes another replica's effects as one batch, even if
-    /// `units` is empty.
+    /// While leading with no open batch: replays another replica's writes as one batch, for example
+    /// after a partition. The batch is reported even if `units` is empty.
     fn repeat(&mut self, units: &[Unit]);
 
     /// Closes the open batch, if there is one. Each batch becomes one entry.
     fn end_batch(&mut self);
 
-    /// Reads the current values of these keys, for [`StoreEvent::Dumped`]. A follower's store is
-    /// asked only if its effects are not [physical](EffectFormat::is_physical). The store reads the
-    /// sizes first and the values later, so it must get no operation until that event.
+    /// Reads the current values of these keys, and reports them in [`StoreEvent::Dumped`]. The
+    /// store reads the sizes first and the values later, so it must get no operation until that
+    /// event. Never called on a follower's store that replicates [raw storage
+    /// records](EffectFormat::is_physical).
     fn dump(&mut self, ticket: u64, keys: impl Iterator<Item = Bytes>, limit: DumpLimit);
 
-    /// Whether a leading store may hide expired data from a read, without an effect that deletes that data.
+    /// Whether a leading store may hide expired data from a read, without replicating a deletion of
+    /// that data.
     fn hides_expired_data(&self) -> bool {
         false
     }
@@ -136,14 +142,16 @@ pub trait Store {
         false
     }
 
-    /// Sets whether a new `WATCH` is handed back to its coordinator, which retries it.
+    /// Sets whether a new `WATCH` is returned unexecuted to the engine that sent it, which retries
+    /// it.
     fn defer_watches(&mut self, _defers: bool) {}
 
     /// Sets whether writes that add data get an error, because the volumes are nearly full.
     fn refuse_growth(&mut self, refuses: bool);
 
-    /// While idle at `position`: finds the matching offset in the store's own replication stream,
-    /// for a copy. The result is a [`StoreEvent::Cut`].
+    /// While idle at the log position `position`: finds the matching offset in the store's own
+    /// replication stream, so that another store can copy it up to there. The result is a
+    /// [`StoreEvent::Cut`].
     fn cut(&mut self, id: CutId, position: OrderPosition);
 }
 
@@ -153,22 +161,24 @@ pub enum DumpLimit {
     /// A low limit. If it is exceeded, the only cost is a full copy for a replica that the majority
     /// does not need.
     Quick,
-    /// A high limit, because exceeding it may cost the majority, or lose writes.
+    /// A high limit. It is used where exceeding the limit may leave the leader without a majority,
+    /// or lose writes.
     Full,
 }
 
-/// How to update a store's applied position together with a batch of effects.
+/// Says how to update the log position that is saved in the store, together with a batch of
+/// replicated commands.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Marking {
     Keep,
     /// Sets the position to `text`. The store's files must never have the old position with any of
-    /// the effects, or `text` without all of them.
+    /// the commands, or `text` without all of them.
     Set {
-        /// The position to record while the files have only a part of the effects.
+        /// The position to record while the files have only a part of the commands.
         meanwhile: Option<Bytes>,
         text: Bytes,
     },
-    /// Deletes the applied position before the first effect is executed.
+    /// Deletes the saved position before the first command is executed.
     Remove,
 }
 
@@ -192,25 +202,28 @@ pub enum StorePhase {
     Releasing,
 }
 
-/// A store's health. Apart from `syncing`, it decides which replica leads, never what commits.
+/// A store's health. Apart from `syncing`, it decides only which replica leads, and never what
+/// commits.
 #[derive(Debug, Clone, Copy, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent observations")]
 pub struct StoreHealth {
-    /// The rank of the store's version and its modules; 0 if unknown. A store may not understand
-    /// the effects of a store with a higher rank.
+    /// A number that orders stores by their version and modules, or 0 if unknown. A store may not
+    /// understand the replicated commands of a store with a higher rank.
     pub rank: u64,
     /// Ticks for which a reply has been outstanding, and the store has shown no sign of work.
     pub unresponsive_ticks: u32,
     /// The store has been unresponsive for too long.
     pub is_stuck: bool,
-    /// The store works on a slow request, or a large request, answer or effect is in flight.
+    /// The store works on a slow request, or a large request, answer or replicated command is in
+    /// flight.
     pub has_heavy_work: bool,
     /// The store has worked on one request for longer than any request may take.
     pub is_endless: bool,
     /// The store refuses writes because it cannot save to disk.
     pub cannot_save: bool,
-    /// The store itself reports that its volume is nearly full.
-    /// Leads to `VolumeFull`, not `VolumeNearlyFull`: see `dynomite-lifecycle/src/health/volume.rs`.
+    /// The store itself reports that its volume is nearly full. Despite its name, this flag leads
+    /// to the status reason `VolumeFull`, not `VolumeNearlyFull`. See
+    /// `dynomite-lifecycle/src/health/volume.rs`.
     pub is_nearly_full: bool,
     /// The store deliberately leaves operations unanswered, so that they go to the next leader.
     pub declines: bool,
@@ -219,20 +232,20 @@ pub struct StoreHealth {
     pub syncing: Syncing,
 }
 
-/// Whether a store has its effects on disk before it reports them, or reports them as applied.
+/// Whether a store syncs each write to disk before it reports the write as executed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Syncing {
     #[default]
     Off,
-    /// The store's settings have not been read yet, or the data of a full copy is not yet in its
-    /// files.
+    /// The store may sync later. Either its settings have not been read yet, or the data of a full
+    /// copy is not yet in its files.
     Soon,
     Always,
 }
 
 impl Syncing {
-    /// `is_set` says whether the store is configured to sync each write, and is `None` while that
-    /// is unknown.
+    /// Derives the state from the store's settings. `is_set` says whether the store is configured
+    /// to sync each write, and is `None` while that is unknown.
     pub fn of(is_set: Option<bool>) -> Self {
         match is_set {
             None => Self::Soon,
@@ -252,8 +265,8 @@ pub struct Requester {
     pub takes_resp3: bool,
     /// The [retries](Operation::retries) of a write at `DC_ONE`.
     retries: Option<u64>,
-    /// The session of the follower that has forwarded the operation; `None` if it was submitted at
-    /// the leader.
+    /// The replication session of the follower that has forwarded the operation. `None` if it was
+    /// submitted at the leader.
     attempt: Option<Attempt>,
 }
 
@@ -284,7 +297,8 @@ impl Requester {
     }
 }
 
-/// Identifies a follower read. The store hands the ticket back with the answer.
+/// Identifies a quorum read that a follower's store executes. The store returns the ticket with the
+/// answer.
 #[derive(Debug, Clone, Copy)]
 pub struct ReadTicket {
     pub origin: u64,
@@ -310,28 +324,31 @@ pub struct StoreCut {
 pub enum StoreEvent {
     /// The store has become a follower. `keys` is its key count, unless it deletes keys on its own.
     Attached { keys: Option<u64> },
-    /// The applied position that the store has, if any.
+    /// The log position that is saved in the store, if any.
     AppliedPosition(Option<Bytes>),
-    /// A request has deleted the applied position of a leading store.
+    /// A client's request has deleted the log position that was saved in a leading store.
     PositionErased,
-    /// The effects and answers of one batch.
+    /// The leader's store has executed a batch. Holds the commands that replicate its changes, and
+    /// its answers.
     Executed(Bytes, Vec<(Requester, Bytes)>),
     /// A follower's store has answered a read; `None` if the leader must answer instead. A
     /// follower's store hides expired keys by its own clock, so the answer is `None` whenever an
     /// expiry could have removed something from it.
     Read(ReadTicket, Option<Bytes>),
-    /// The ticket of a dump, and the effects that restore its keys; `None` if they are too large.
+    /// The result of [`Store::dump`]: its ticket, and the commands that restore the keys. `None` if
+    /// the values are too large.
     Dumped(u64, Option<Bytes>),
-    /// The end of a transaction. The replica passes it on to its extension, in order with the batches.
+    /// The results of a transaction for local writes. The replica passes them on to that layer, in
+    /// order with the batches.
     Transacted(Ticket, Outcomes),
-    /// The outcome of a cut; `None` if it has failed.
+    /// The result of [`Store::cut`], or `None` if it has failed.
     Cut(CutId, Option<StoreCut>),
     /// The store has refused a write from the other side of a partition, with this error.
     NotRepeated(String),
     /// The store's data may have changed outside the log.
     Deviated(&'static str),
-    /// A follower's store has rejected some effect after the last entry that it had
-    /// [applied](Store::applied). It continues with the later effects, unless the next event is
+    /// A follower's store has rejected some replicated command after the last entry that it had
+    /// [applied](Store::applied). It continues with the later commands, unless the next event is
     /// [`Lost`](Self::Lost).
     Rejected,
     /// The store is detached, and its data is unknown. `overrun` says that it had requests in
@@ -339,7 +356,7 @@ pub enum StoreEvent {
     Lost { why: String, overrun: bool },
 }
 
-/// The result of one step of a transaction.
+/// The store's reply to one command of a transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
     Answer(Bytes),
@@ -370,11 +387,12 @@ impl Outcome {
     }
 }
 
-/// One outcome for each step, or the error with which the store has refused them all.
+/// The store's reply to each command of a transaction, or the error with which it has refused them
+/// all.
 pub type Outcomes = Result<Vec<Outcome>, Bytes>;
 
-/// Identifies a transaction that a layer above the consensus has given the store. Only that layer
-/// reads the fields.
+/// Identifies a transaction that a layer above the consensus, such as local writes, has given the
+/// store. Only that layer reads the fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ticket {
     pub generation: u64,

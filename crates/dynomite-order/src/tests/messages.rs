@@ -1,4 +1,5 @@
-//! The bytes of a heartbeat, which engines of all releases exchange, and what they mean.
+//! Tests that the bytes of a heartbeat keep their layout and meaning, because engines of all
+//! releases exchange them.
 
 use bytes::{Bytes, BytesMut};
 
@@ -16,7 +17,7 @@ const LAYOUT: &str = "id:8 away:1 active:1 counter:8 candidate:8 stands:1 admitt
     delays:1 knows_databases:1 peers_know_databases:1 first_group:1 knows_receipts:1 \
     is_nearly_full:1 lender:8 gives_read_index:1 merges_entries:1 misses_recipient:1 hangs:1";
 
-/// A heartbeat in which the fields listed in `set` are 1, and all other fields are 0.
+/// Encodes a heartbeat in which the fields listed in `set` are 1, and all other fields are 0.
 fn encoded(set: &str) -> Bytes {
     let mut bytes = vec![b'b'];
     for (name, width) in LAYOUT.split(' ').filter_map(|it| it.split_once(':')) {

@@ -1,5 +1,5 @@
-//! Two checks of the protocol: `model` visits every state of an abstraction, and `replicas` runs this
-//! crate through its public interface.
+//! Tests the consensus protocol in two ways. `model` visits every state of a simplified model, and
+//! `replicas` runs this crate through its public interface.
 //!
 //! In both, a value is the list of the writes that produced it, and each request is answered with
 //! the whole list. So a write can stand for `SET NX`, which got the lock if its list has one

@@ -1,4 +1,5 @@
-//! The files of a durable ring, and the log with which a replica resumes from them.
+//! Models power cuts in a *durable* ring, which syncs each write to disk. It decides what a
+//! replica's files hold after a power cut, and with which log the replica continues from them.
 //!
 //! A power cut is a step of one replica, and a run has any number of them. So in every state, any
 //! subset of the replicas can lose power. A replica whose volume never returns takes no further
@@ -11,22 +12,22 @@ use super::state::{
 };
 use super::step::{Step, take_log};
 
-/// What the applied position says after a power cut.
+/// What the log position that is saved in the store's files says after a power cut.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Found {
     /// The files have exactly this many entries.
     Exact(u8),
-    /// The store was in the middle of a large write or a repair, and had got this far in its
-    /// leader's log.
+    /// The store was in the middle of a large write or a repair of keys. The files have at least
+    /// this many entries of its leader's log.
     AtLeast(u8),
     Term,
 }
 
 impl<const N: usize> State<N> {
-    /// Calls `offer` with each applied position that a power cut can leave.
+    /// Calls `offer` with each saved log position that a power cut can leave in the files.
     pub(super) fn power_cuts(&self, bounds: &Bounds, own: &Replica, mut offer: impl FnMut(Found)) {
-        // A power cut during a copy leaves a half-copied volume, which `Restart::HalfCopied`
-        // covers.
+        // Skip a replica that is making a full copy, because `Restart::HalfCopied` covers a power
+        // cut during a copy.
         if own.before_copy.is_some() {
             return;
         }
@@ -53,8 +54,8 @@ impl<const N: usize> State<N> {
         }
     }
 
-    /// Offers the backfills from earlier terms. Entries of the promised term and of later terms
-    /// arrive by [`Step::Take`].
+    /// Calls `offer` with each step in which the replica fetches missed entries of a term before
+    /// its current term. Entries of the current term and of later terms arrive by [`Step::Take`].
     pub(super) fn backfills(&self, bounds: &Bounds, own: &Replica, mut offer: impl FnMut(Step)) {
         if !bounds.is_durable() || own.role == Role::Leader {
             return;
@@ -112,9 +113,9 @@ impl<const N: usize> State<N> {
         new
     }
 
-    /// The replica after a power cut during a copy. Its files have the donor's data and applied
-    /// position, or the data from before the copy. Neither matches the data id in the hard state,
-    /// so the replica copies again.
+    /// Returns the replica after a power cut during a full copy. Its files have either the donor's
+    /// data and log position, or the data from before the copy. Neither matches the data id in its
+    /// saved Raft state, so the replica copies again.
     pub(super) fn half_copied(&self, bounds: &Bounds, own: &Replica, donor: &Replica) -> Replica {
         let mut new = self.restarted(bounds, own, Restart::Crash(0));
         if !bounds.has(Rule::DataId) && donor.applied_position == StoredPosition::Term {
@@ -130,7 +131,8 @@ impl Replica {
         self.is_admitted() || self.has_paid(bounds)
     }
 
-    /// Ranks the log above all entries of its last term.
+    /// Appends a marker that makes this log outrank all other logs of its last term in an election,
+    /// as a former leader's files do.
     pub(super) fn claim_term(&mut self, bounds: &Bounds) {
         self.log.push(Entry {
             term: self.position(bounds).0,
@@ -142,8 +144,9 @@ impl Replica {
         self.before_copy.is_some() && bounds.has(Rule::WrittenCopy)
     }
 
-    /// Whether this replica may copy `donor`. It copies a log that it cannot join. A replica whose
-    /// files have all its confirmed entries may be told to copy at any time.
+    /// Whether this replica may make a full copy of `donor`. It does so if it cannot catch up from
+    /// the donor's log. A replica whose files have all its confirmed entries may be told to copy at
+    /// any time.
     pub(super) fn may_copy(&self, bounds: &Bounds, donor: &Self) -> bool {
         let is_ahead = self.is_whole(bounds) && self.position(bounds) > donor.position(bounds);
         self.role == Role::Follower
@@ -177,14 +180,15 @@ impl Replica {
     }
 }
 
-/// Whether entries and a repair can turn one log into the other. Otherwise that takes a copy.
+/// Whether a replica with one log can catch up with the other log by fetching entries and repairing
+/// keys. Otherwise it needs a full copy.
 pub(super) fn can_join(own: &[Entry], other: &[Entry]) -> bool {
     let common = common(own, other);
     let mut differing = own[common..].iter().chain(&other[common..]);
     differing.all(|it| it.content != Content::Unknown)
 }
 
-/// The last entry that is certain to have advanced a follower's applied position.
+/// Returns the last entry that is certain to have advanced the log position in a follower's files.
 fn marked(bounds: &Bounds, log: &[Entry]) -> u8 {
     let moves = |pair: &[Entry]| match pair[1].content {
         Content::Write(_) | Content::Unknown => true,
@@ -195,8 +199,8 @@ fn marked(bounds: &Bounds, log: &[Entry]) -> u8 {
     moving.last().map_or(1, |(_, number)| number)
 }
 
-/// The log that represents files with this data. The writes after `floor` do not raise the log's
-/// rank in an election.
+/// Returns a log that represents files with this data, whose saved position is only the lower bound
+/// `floor`. The writes after `floor` do not raise the log's rank in an election.
 fn above_floor(data: &[Entry], floor: usize) -> List<Entry> {
     let mut log = List::default();
     for entry in &data[..floor] {

@@ -1,4 +1,5 @@
-//! An exhaustive model of the order. `docs/internals/consensus.md` says what it leaves out.
+//! Tests the safety of the consensus by visiting every state of a small model.
+//! `docs/internals/consensus.md` says what the model leaves out.
 
 mod durability;
 mod rack_reads;
@@ -15,9 +16,9 @@ use self::state::Request::{Read, ReadInRack, Write, WriteAtOne};
 use self::state::{Bounds, Memory, Request, Rule, State, Violation};
 use self::step::Step;
 
-/// Visits every state within the bounds, and prints the path to a violation. A run with all rules
-/// searches depth-first, which needs little memory. The other runs search breadth-first, which
-/// finds a shortest path.
+/// Visits every state within the bounds, and prints the path to a violation. With all safety rules
+/// enabled it searches depth-first, which needs little memory. With a rule disabled it searches
+/// breadth-first, which finds a shortest path.
 fn search<const N: usize>(bounds: &Bounds) -> Option<Violation> {
     let start = State::<N>::new(bounds);
     let mut seen = HashSet::from([start.fingerprint()]);
@@ -51,7 +52,8 @@ fn search<const N: usize>(bounds: &Bounds) -> Option<Violation> {
     None
 }
 
-/// Follows one path. Returns the violation at its end, or its first step that is not possible.
+/// Runs the given steps in the model. Returns the safety violation at their end, if any. `Err`
+/// holds the first step that is not possible.
 fn walk<const N: usize>(bounds: &Bounds, way: &[(usize, Step)]) -> Result<Option<Violation>, Step> {
     let mut state = State::<N>::new(bounds);
     for &(replica, step) in way {
@@ -175,8 +177,8 @@ fn each_rule_for_reads_at_a_follower_is_needed() {
         let bounds = rack_read(Memory::Nothing, 1, Some(rule));
         assert_eq!(search::<3>(&bounds), stale, "without {rule:?}");
     }
-    // The other violations need five replicas, where a deposed leader and one follower are not a
-    // majority.
+    // Check the other violations on a fixed path, because they need five replicas. Only there are a
+    // deposed leader and one follower not a majority.
     let take = |term, length| Step::Take { term, length };
     #[rustfmt::skip]
     let way = [
@@ -271,8 +273,9 @@ fn each_rule_for_receipts_is_needed() {
     }
 }
 
-/// The violation needs five replicas and too many steps for a search. Replica 0 has seen the clean
-/// shutdown, and is then cut off.
+/// Tests that a replica counts again after a clean shutdown only once a majority confirms a new
+/// entry. The violation needs five replicas and too many steps for a search, so the path is fixed.
+/// Replica 0 has seen the clean shutdown, and is then cut off.
 #[test]
 fn an_heir_needs_a_majority() {
     use Step::{Admitted, Copy, Execute, Propose, Stand, Vote, Win};
@@ -340,8 +343,9 @@ fn each_rule_for_durable_rings_is_needed() {
     }
 }
 
-/// Replica 2 does not have the last write. The former leader must not copy before the election, and
-/// may copy afterwards.
+/// Tests that the followers can elect a leader on their own after a power cut. Replica 2 does not
+/// have the last write. The former leader must not make a full copy before the election, and may do
+/// so afterwards.
 #[test]
 fn the_followers_elect_without_their_leader_after_a_power_cut() {
     use Step::{Backfill, Copy, Execute, Mark, PowerCut, Stand, Take, Vote, Win};
@@ -361,9 +365,9 @@ fn the_followers_elect_without_their_leader_after_a_power_cut() {
     assert_eq!(walk(&[(2, Stand(2)), (1, Vote(2))]), Err(Vote(2)));
 }
 
-/// The violation needs four terms, which are too many for a search.
-/// Term 3 commits a write of term 1. A replica whose files forget term 3 then elects the leader of
-/// term 2, which does not have that write.
+/// Tests that a follower's files must record the first entry of a term. Term 3 commits a write of
+/// term 1. A replica whose files forget term 3 then elects the leader of term 2, which does not
+/// have that write. Four terms are too many for a search, so the path is fixed.
 #[test]
 fn durable_files_must_keep_the_first_entry_of_a_term() {
     use Step::{Execute, Mark, Stand, Vote, Win};

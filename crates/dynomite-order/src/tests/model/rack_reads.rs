@@ -1,5 +1,5 @@
-//! Follower reads: a follower reads its own store, gets a read index, and answers once that entry
-//! is committed.
+//! Models follower reads. A follower reads its own store, gets a Raft read index from the leader,
+//! and answers once that entry is committed.
 
 use super::state::{Bounds, Content, Replica, Request, Role, Rule, State, Value, writes};
 use super::step::Step;
@@ -15,7 +15,7 @@ pub(super) struct RackRead {
 }
 
 impl<const N: usize> State<N> {
-    /// Whether a replica has joined the leader of its promised term.
+    /// Whether a replica follows the leader of its current term, and has that term's first entry.
     fn follows(&self, own: &Replica) -> bool {
         let its = &self.terms[usize::from(own.promised)];
         own.role == Role::Follower && own.log.length() > its.start && its.log.starts_with(&own.log)
@@ -86,8 +86,9 @@ impl<const N: usize> State<N> {
             }
             self.replicas[leader].log.length()
         } else {
-            // Followers commit and answer before the leader knows, so the leader's commit index may
-            // still be the term's first entry.
+            // With the rule disabled, the read index is the leader's commit index. That may still
+            // be the term's first entry, because followers commit and answer before the leader
+            // knows.
             self.terms[usize::from(self.replicas[leader].promised)].start + 1
         };
         if let Some(read) = &mut self.replicas[follower].rack_read {

@@ -1,4 +1,5 @@
-//! Followers that confirm entries on receipt, and whose stores execute them later or never.
+//! Models followers that confirm entries as soon as they arrive. Their stores execute those entries
+//! later, or never.
 
 use super::state::{Admission, Bounds, Entry, List, Memory, Replica, Role, Rule, State, Store};
 use super::step::Step;
@@ -28,8 +29,8 @@ impl Replica {
         self.applied.map_or(self.log, |it| self.log.prefix(it))
     }
 
-    /// Whether `step` must wait until the store has executed the received entries. Votes need them
-    /// only in the log.
+    /// Whether `step` must wait until the store has executed the received entries. A vote need not
+    /// wait, because it depends only on the log.
     pub(super) fn awaits_store(&self, bounds: &Bounds, step: Step) -> bool {
         match step {
             Step::Stand(_) | Step::Vote(_) | Step::Restart(_) => false,
@@ -53,8 +54,8 @@ impl Replica {
         }
     }
 
-    /// The replica after its store has died. The engine keeps its promised term and drops its log,
-    /// and the next store loads `length` entries.
+    /// Returns the replica after its store has died. The engine keeps its term and vote, and drops
+    /// its log. The restarted store loads `length` entries from its files.
     pub(super) fn without_store(&self, bounds: &Bounds, length: u8) -> Self {
         let mut new = self.without_receipts();
         let owed = if bounds.has(Rule::ReceivedDebt) {

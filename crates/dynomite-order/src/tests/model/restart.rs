@@ -1,5 +1,5 @@
-//! The ways in which a replica of the model restarts, and which entries it must then recover before
-//! it counts.
+//! Models the ways in which a replica restarts, and which entries it must then recover before it
+//! counts towards a majority again.
 
 use super::state::{Admission, Bounds, Memory, Replica, Role, Rule, State, Store, StoredPosition};
 
@@ -8,14 +8,15 @@ pub(super) enum Restart {
     /// A restart without a volume, or with a corrupt volume.
     Empty,
     CleanShutdown,
-    /// An orderly stop: the hard state records the end of the log, and the store's files have this
-    /// many entries.
+    /// An orderly stop. The saved Raft state records where the log ended, and the store's files
+    /// have this many entries.
     Stop(u8),
-    /// Like `Stop`, but the hard state does not record the end of the log.
+    /// Like `Stop`, but the saved Raft state does not record where the log ended.
     Crash(u8),
     /// Only the store dies, and its files have this many entries.
     Store(u8),
-    /// The store rejects an entry that was confirmed on receipt, and no leader repairs it.
+    /// The store rejects an entry that the replica has already confirmed, and no leader repairs the
+    /// affected keys.
     Rejection,
     /// The replica restarts with a stale volume, from the model's initial state.
     OldVolume,
@@ -38,14 +39,15 @@ impl<const N: usize> State<N> {
         if has_volume {
             offer(Restart::Stop(own.log.length()));
         }
-        // The guarantee ends when a majority is not admitted, so no restart may lead to that.
+        // Allow no restart after which a majority would have lost state, because the protocol
+        // guarantees nothing then.
         if self.count(|it| !it.is_admitted()) + usize::from(own.is_admitted()) >= Self::MAJORITY {
             return;
         }
         offer(Restart::Empty);
         if bounds.memory == Memory::Receipts {
             let applied = own.applied_log().length();
-            // An engine that dies alone leaves its store as it is.
+            // If only the engine dies, the store keeps all entries that it has executed.
             offer(Restart::Crash(applied));
             (0..=applied).map(Restart::Store).for_each(&mut offer);
             if own.applied.is_some() {
@@ -108,7 +110,8 @@ impl<const N: usize> State<N> {
                 } else {
                     own.position(bounds).0
                 };
-                // Any leader that the replica catches up with has at least this position.
+                // The lowest log position of any leader that the restarted replica can catch up
+                // with.
                 let caught_up = (
                     new.promised,
                     self.terms[usize::from(new.promised)].log.length(),
@@ -130,8 +133,8 @@ impl Replica {
         matches!(self.admission, Admission::Owes(debt) if self.position(bounds) >= debt || !bounds.has(Rule::Debt))
     }
 
-    /// Admits a replica that has recovered its entries. Its heartbeats repeat its last vote, which
-    /// counts from now on.
+    /// Lets a restarted replica count towards a majority again, because it has recovered its
+    /// entries. Its heartbeats repeat its last vote, so that vote counts from now on.
     pub(super) fn pay(&mut self) {
         self.admission = Admission::Granted;
         if let Some(counts) = &mut self.votes[usize::from(self.promised)] {

@@ -1,4 +1,4 @@
-//! A state of the model, and the properties that must hold in it.
+//! Defines a state of the consensus model, and checks the safety properties that must hold in it.
 
 use std::hash::{Hash, Hasher};
 use std::ops::Deref;
@@ -9,7 +9,7 @@ pub(super) const KEYS: usize = 2;
 const TERMS: usize = 5;
 const REQUESTS: usize = 4;
 
-/// A safety rule that a run can disable.
+/// A safety rule that a test can disable, to show the failure that the rule prevents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Rule {
     /// A replica that has voted accepts no entry from the leader of an earlier term.
@@ -19,15 +19,16 @@ pub(super) enum Rule {
     /// Raft's election restriction: a replica votes only for a candidate whose log is at least as
     /// up to date as its own.
     Replay,
-    /// Entries of unelected leaders do not make a log more up to date.
+    /// Entries that a leader wrote without being elected do not make a log more up to date.
     ElectedPosition,
     /// Entries of earlier terms commit only with the first entry of the current term.
     Start,
-    /// A candidate withdraws when it appends an entry of an elected term.
+    /// A candidate withdraws when it appends an entry from an elected leader.
     Withdrawal,
-    /// The keys of an uncommitted suffix get the leader's values.
+    /// If a replica has entries that the new leader does not have, their keys get the leader's
+    /// values.
     Repair,
-    /// Those keys get the leader's values in the same step in which the log is replaced.
+    /// The keys of `Repair` get the leader's values in the same step in which the log is replaced.
     AtomicRepair,
     /// A restarted replica counts towards a majority only after enough other replicas have admitted
     /// it.
@@ -51,43 +52,48 @@ pub(super) enum Rule {
     /// After a restarted replica has voted, it counts again only when it has an entry of that term
     /// or a later term.
     VoteRaisesDebt,
-    /// The store's files and their position change in one step.
+    /// The store's files and the log position that they record change in one step.
     AppliedPosition,
-    /// A stale volume is detected by its serial.
+    /// Peers detect a stale volume by the version number (serial) of its saved Raft state.
     Serial,
-    /// A clean shutdown counts only in the term that its replica has promised.
+    /// A clean shutdown lets the restarted replica count sooner only in the term in which it shut
+    /// down.
     ShutdownTerm,
-    /// A clean shutdown admits only the first new incarnation that the leader sees.
+    /// A clean shutdown helps only the first restarted process that the leader sees.
     OneHeir,
-    /// A majority must confirm the entry that admits a replica after its clean shutdown.
+    /// After a clean shutdown, a restarted replica counts only once a majority has confirmed a new
+    /// entry.
     HeirMajority,
     /// In an election, the files of a former leader outrank the files of its followers.
     LeaderRank,
     /// A stale snapshot of a leader's volume does not outrank the followers.
     ExposedRank,
-    /// A new leader syncs its term to its applied position before it executes requests.
+    /// A new leader syncs its term to the store's files before it executes requests.
     MarkBeforeWrites,
-    /// A new leader syncs its term to its applied position before it accepts a follower.
+    /// A new leader syncs its term to the store's files before it accepts a follower.
     MarkBeforeFollowers,
-    /// A term's first entry advances a follower's applied position, although it has no effects.
+    /// A term's first entry advances the log position in a follower's files, although it changes no
+    /// data.
     MarkedStart,
-    /// During a large write or a repair, the store's files keep a lower bound of their log
+    /// During a large write or a repair of keys, the store's files keep a lower bound of their log
     /// position.
     Floor,
-    /// A copy counts only once it is in the store's files.
+    /// After a full copy, a replica counts towards a majority only once the copy is in the store's
+    /// files.
     WrittenCopy,
-    /// A donor's applied position is not valid in a copy of that donor.
+    /// The log position in a donor's files is not trusted in a copy of those files.
     DataId,
     /// Files with all confirmed entries are never replaced by a copy of a donor that is behind
     /// them.
     DonorPosition,
-    /// A vote does not delay the admission of a replica whose files already have all its confirmed
-    /// entries.
+    /// If a restarted replica's files already have all its confirmed entries, voting does not delay
+    /// when it counts towards a majority.
     PaidVote,
     /// A replica whose store dies must recover all entries that it has received, not only those
     /// that the store had executed.
     ReceivedDebt,
-    /// A salvage never drops an entry that was confirmed on receipt.
+    /// After its store has rejected a command, a replica never drops an entry that it has already
+    /// confirmed.
     ConfirmedEntries,
     /// A store executes all received entries before it leads.
     ApplyBeforeLead,
@@ -99,13 +105,14 @@ pub(super) enum Memory {
     Nothing,
     Volume,
     CleanShutdown,
-    /// A volume. Followers confirm on receipt, and engine and store die separately.
+    /// The replica has a volume. Followers confirm entries before their stores execute them, and
+    /// engine and store die separately.
     Receipts,
-    /// The synced files of a durable ring.
+    /// The files of a ring that syncs each write to disk.
     Disk,
 }
 
-/// A request, with its key.
+/// A client request in the model, with the index of its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Request {
     Write(usize),
@@ -115,7 +122,7 @@ pub(super) enum Request {
     ReadInRack(usize),
 }
 
-/// The limits of a run.
+/// The limits of one search of the model, such as the number of terms and restarts.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Bounds {
     pub(super) requests: &'static [Request],
@@ -150,7 +157,7 @@ impl Bounds {
         matches!(self.request(id), Request::WriteAtOne(_))
     }
 
-    /// A store after it has executed these entries.
+    /// Returns the contents of `store` after it has executed these entries.
     pub(super) fn apply(&self, mut store: Store, entries: &[Entry]) -> Store {
         for id in writes(entries) {
             store[self.key(id)].push(id);
@@ -159,7 +166,7 @@ impl Bounds {
     }
 }
 
-/// A list without an allocation, because a run copies millions of states.
+/// A list that needs no heap allocation, because a search copies millions of states.
 #[derive(Clone, Copy, Default)]
 pub(super) struct List<T> {
     length: u8,
@@ -206,19 +213,19 @@ pub(super) type Store = [Value; KEYS];
 
 #[derive(Clone, Copy, Default, PartialEq, Hash)]
 pub(super) enum Content {
-    /// The first entry of a term, or the entry for an admission.
+    /// An entry without a request. It begins a term, or lets a restarted replica count again.
     #[default]
     Empty,
     Write(u8),
     Read(u8),
-    /// The end of files without an exact position. In an elected term, it outranks all other
-    /// entries of that term.
+    /// Marks the end of a log that was loaded from files without an exact position. In an elected
+    /// term, it outranks all other entries of that term.
     Unknown,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Hash)]
 pub(super) struct Entry {
-    /// 0 for an unelected leader.
+    /// The entry's term, or 0 if its leader was not elected.
     pub(super) term: u8,
     pub(super) content: Content,
 }
@@ -246,7 +253,8 @@ pub(super) enum Role {
 #[derive(Clone, Copy, Default, PartialEq, Hash)]
 pub(super) enum Admission {
     Awaited,
-    /// The leader of this term has written the entry with this index for the replica's admission.
+    /// The leader of this term has written the entry with this index. Once enough replicas confirm
+    /// that entry, the restarted replica counts again.
     Proposed(u8, u8),
     /// The replica remembers its votes, and counts again once it has reached this position.
     Owes((u8, u8)),
@@ -254,14 +262,14 @@ pub(super) enum Admission {
     Granted,
 }
 
-/// Which position the files of a durable ring record.
+/// Which log position the store's files record, in a ring that syncs each write to disk.
 #[derive(Clone, Copy, Default, PartialEq, Hash)]
 pub(super) enum StoredPosition {
     #[default]
     Position,
-    /// The replica has won, and its files still have the position from before its term.
+    /// The replica has won an election, and its files still have the position from before its term.
     BeforeTerm,
-    /// The replica has led the last term of its log.
+    /// The files record that the replica was the leader of the last term in its log.
     Term,
 }
 
@@ -270,24 +278,26 @@ pub(super) struct Replica {
     pub(super) promised: u8,
     pub(super) role: Role,
     pub(super) admission: Admission,
-    /// Empty between a restart and the copy.
+    /// The replica's log. It is empty after a restart, until the replica has made a full copy.
     pub(super) log: List<Entry>,
     pub(super) store: Store,
-    /// How many entries the store has executed. Present while it is behind entries that were
-    /// confirmed on receipt.
+    /// How many entries the store has executed. `None` unless the replica has confirmed entries
+    /// that the store has not executed yet.
     pub(super) applied: Option<u8>,
     /// The keys whose values the replica has yet to fetch. Only used without
     /// [`Rule::AtomicRepair`].
     pub(super) damaged: [bool; KEYS],
-    /// The replica's messages in each term, which survive its restart: whether it was admitted when
-    /// it voted, and the last entry that it has confirmed while it was admitted.
+    /// What the replica has sent in each term. `votes` says whether it counted towards a majority
+    /// when it voted. `confirmed` is the last entry that it has confirmed while it counted. Sent
+    /// messages survive its restart.
     pub(super) votes: [Option<bool>; TERMS],
     pub(super) confirmed: [u8; TERMS],
-    /// The term of the replica's last clean shutdown, and whether that term's leader has seen a new
-    /// incarnation.
+    /// The term of the replica's last clean shutdown, and whether that term's leader has seen the
+    /// replica start again since.
     pub(super) clean_shutdown: Option<(u8, bool)>,
     pub(super) applied_position: StoredPosition,
-    /// The writes in the replica's files, while its last copy is only in memory.
+    /// The writes in the replica's files. Set only while its last full copy is in memory but not
+    /// yet in the files.
     pub(super) before_copy: Option<List<u8>>,
     pub(super) rack_read: Option<RackRead>,
 }
@@ -326,7 +336,7 @@ pub(super) struct Term {
     /// The length of the leader's log at the election, and the leader's store at that time.
     pub(super) start: u8,
     pub(super) base: Store,
-    /// The term's leader accepts no follower yet.
+    /// Set while the term's leader accepts no follower yet.
     pub(super) is_closed: bool,
 }
 
@@ -361,13 +371,14 @@ pub(super) struct State<const N: usize> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Violation {
     TwoLeadersInOneTerm,
-    /// Two holders of a lock, the same counter value returned twice, or a stale read.
+    /// Clients have seen a result that a single server could not give, such as two holders of a
+    /// lock, the same counter value twice, or a stale read.
     NotLinearizable,
     ExecutedTwice,
     /// A majority does not have the value of an acknowledged write.
     ValueOnMinority,
     /// The disks with an acknowledged write are not a majority, even if the lost volumes are
-    /// counted.
+    /// counted as having it.
     OnTooFewDisks,
     StoreDiffersFromLog,
     LeaderLacksAcknowledgedWrite,
@@ -378,7 +389,7 @@ impl<const N: usize> State<N> {
     /// A set of this many replicas intersects every majority.
     pub(super) const ENOUGH: usize = N - Self::MAJORITY + 1;
 
-    /// Replica 0 leads in term 1, and all know it.
+    /// Creates the initial state, in which replica 0 leads in term 1, and all replicas know it.
     pub(super) fn new(bounds: &Bounds) -> Self {
         let mut replica = Replica {
             promised: 1,
@@ -419,9 +430,9 @@ impl<const N: usize> State<N> {
         if self.count(|it| it.store.iter().any(repeats)) > 0 {
             return Some(Violation::ExecutedTwice);
         }
-        // A run with a disabled rule continues past these two invariants, until clients see the
-        // violation. The exceptions are runs without `Start` or without a rule for restarts, where
-        // that would take too many states.
+        // With a safety rule disabled, skip the next two invariants, so that the search continues
+        // until clients see the violation. They are still checked if `Start` or a rule for restarts
+        // is disabled, because that search would take too many states.
         let is_strict = matches!(bounds.without, None | Some(Rule::Start))
             || bounds.memory != Memory::Nothing
                 && bounds.has(Rule::AppliedPosition)
