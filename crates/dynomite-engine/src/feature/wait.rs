@@ -22,10 +22,10 @@ use crate::session::Parked;
 /// it. Clients in blocking commands each get their own number, beginning at 1.
 pub(super) const TICKET: u64 = 0;
 
-const NO_LEADERS: &str = "needs a ring with leaders, because a classical ring does not track which replicas \
+const NO_LEADERS: &str = "ERR Dynomite: COMMAND needs a ring with leaders, because a classical ring does not track which replicas \
     have a write: to wait for a majority, set spec.consistency.write to DC_QUORUM";
-const NO_SYNCS: &str = "needs stores that sync each write: set spec.consistency.durability to Disk";
-const NOT_AT_HOME: &str = "cannot count the disks of the home from a following datacenter: send the write \
+const NO_SYNCS: &str = "ERR Dynomite: COMMAND needs stores that sync each write: set spec.consistency.durability to Disk";
+const NOT_AT_HOME: &str = "ERR Dynomite: COMMAND cannot count the disks of the home from a follower datacenter: send the write \
     and this command to the home";
 
 pub(super) fn is_wait(command: &Command) -> bool {

@@ -421,6 +421,18 @@ fn nobody_keeps_or_changes_the_connection_to_a_store() {
 }
 
 #[test]
+fn a_refusal_begins_with_the_error_code_and_the_command() {
+    let mut world = ring(3, 1);
+    for request in ["WAIT 1 0", "WAITAOF 1 1 0", "BGSAVE", "FLUSHALL", "MULTI"] {
+        let (answer, command) = (world.once(0, request), request.split(' ').next().unwrap());
+        assert!(
+            answer.starts_with(&format!("-ERR Dynomite: {command} ")),
+            "{answer}"
+        );
+    }
+}
+
+#[test]
 fn a_request_may_grow_on_its_way_to_a_peer() {
     let mut world = ring(2, 1);
     let largest = world.nodes[0].engine.report().settings.max_request_bytes;
