@@ -31,7 +31,7 @@ pub struct HomeSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 16_383))]
     pub force_epoch: Option<u16>,
-    /// While this ring is not the home, it answers plain writes and reads itself, even if the home
+    /// While this ring is not the home, it answers simple writes and reads itself, even if the home
     /// is unreachable, and delivers the writes later. Quorum reads may then miss the latest writes
     /// of other datacenters.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -161,10 +161,10 @@ pub struct RemoteLagStatus {
     pub name: String,
     /// Whether every token can reach a replica there.
     pub reachable: bool,
-    /// The age of the oldest write that the following datacenter may be missing.
+    /// The age of the oldest write that the follower datacenter may be missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_seconds: Option<u64>,
-    /// How many writes the following datacenter is known to be missing.
+    /// How many writes the follower datacenter is known to be missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_writes: Option<u64>,
     /// At the home: how much of the replication backlog the missing writes fill, for the worst

@@ -53,7 +53,7 @@ struct Round {
     /// datacenter that follows the home.
     writes: [WriteFigures; 3],
     lag: Percentiles,
-    /// The writes per second at which the following datacenter catches up after a network
+    /// The writes per second at which the follower datacenter catches up after a network
     /// partition.
     catch_up: f64,
     switchover: Percentiles,
@@ -90,7 +90,7 @@ pub fn run(
     let names = [
         "in a ring without other regions",
         "at the home",
-        "in a following region",
+        "in a follower region",
     ];
     let rows = names.iter().enumerate().map(|(at, name)| {
         let (p50, p99) = (
@@ -108,7 +108,7 @@ pub fn run(
     );
     let section = format!(
         "{}\n\
-         - A following region is {:.0} ms behind the home at the median, and {:.0} ms at the 99th percentile.\n\
+         - A follower region is {:.0} ms behind the home at the median, and {:.0} ms at the 99th percentile.\n\
          - After {seconds} s of network partition, it catches up at {:.0} thousand writes a second.\n\
          - During a switchover of the home to the other region and back, the slowest write takes {:.0} ms.\n",
         table(

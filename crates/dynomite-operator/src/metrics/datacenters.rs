@@ -27,9 +27,9 @@ const OF_RING: &[Figure<DynomiteClusterStatus>] = &[
 const OF_REMOTE: &[Figure<DatacenterLag>] = &[
     ("remote_reachable", "1 while every token can reach the other datacenter",
         |it| float(it.is_reachable)),
-    ("remote_lag_seconds", "The age of the oldest write that the following datacenter may be missing",
+    ("remote_lag_seconds", "The age of the oldest write that the follower datacenter may be missing",
         |it| scaled(it.lag?.millis, 1000)),
-    ("remote_lag_writes", "Writes that the following datacenter is known to be missing",
+    ("remote_lag_writes", "Writes that the follower datacenter is known to be missing",
         |it| scaled(it.lag?.writes, 1)),
     ("remote_backlog_ratio", "At the home: the share of the fullest backlog that the other datacenter has not received",
         |it| scaled(it.lag?.backlog_percent?, 100)),

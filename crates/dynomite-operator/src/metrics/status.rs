@@ -89,7 +89,7 @@ const OF_RING: &[Figure<Status>] = &[
         |it| whole(it.backup.as_ref()?.last_completed_at.as_ref()?.0.as_second())),
     ("backup_last_verified_timestamp_seconds", "When a backup last passed its verification",
         |it| whole(it.backup.as_ref()?.last_verified_at.as_ref()?.0.as_second())),
-    ("archive_healthy", "0 while the archive lags or has no open window; 1 in a following datacenter",
+    ("archive_healthy", "0 while the archive lags or has no open window; 1 in a follower datacenter",
         |it| whole(may_be(it, LogArchived)?)),
     ("archive_replayed", "1 if the last replay of the archive succeeded, and 0 if it failed; absent before the first",
         |it| whole(is(it, LogReplayed).filter(|is| Some(*is) == may_be(it, LogReplayed))?)),
