@@ -14,7 +14,7 @@ pub fn main(site: &Site) -> anyhow::Result<ExitCode> {
         .context("the sidecar does not answer: try another --node")?;
     let requests = answers.try_clone()?;
     std::thread::spawn(move || {
-        // However the input ends, the sidecar must learn that the caller is gone.
+        // Shut the socket down even after an error, so that the sidecar learns that the caller is gone.
         let _ = copy_lines(io::stdin().lock(), &requests);
         let _ = requests.shutdown(Shutdown::Write);
     });
@@ -22,8 +22,8 @@ pub fn main(site: &Site) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Avoids `io::copy`, which would use `splice`. That call can keep a pipe locked, and so block the
-/// pipe's reader, while it waits for data on the socket.
+/// Copies line by line instead of with `io::copy`, which would use `splice`. While `splice` waits
+/// for data on the socket, it can keep a pipe locked, and so block the pipe's reader.
 fn copy_lines(from: impl BufRead, mut to: impl Write) -> io::Result<()> {
     from.lines().try_for_each(|line| writeln!(to, "{}", line?))
 }

@@ -1,9 +1,10 @@
-//! The tools that read backups and the archive. They are commands of the program
-//! `dynomite-sidecar`, whose `main` is in `dynomite-sidecar-bin`. A node is healthy without them.
+//! The tools that read backups and the archive of writes. They are subcommands of the program
+//! `dynomite-sidecar`, whose `main` is in `dynomite-sidecar-bin`. A node needs none of them to
+//! serve clients.
 //!
 //! | command | where it runs | module |
 //! |---|---|---|
-//! | `verify` | a scratch pod, beside an empty store | `verifier` |
+//! | `verify` | a temporary pod, beside an empty store (the *scratch store*) | `verifier` |
 //! | `export` | anywhere | `export` |
 //! | `keys` | a node's pod, for the kubectl plugin | `key_relay`, which reaches `key_tools` in the running sidecar |
 //!
@@ -14,10 +15,10 @@
 //! | module | job |
 //! |---|---|
 //! | `verifier`, `export`, `key_relay` | The commands. |
-//! | `key_tools` | Lists archived writes, and brings back single keys. |
-//! | `replay` | Derives a backup for a point in time: stage, load, replay the log, upload. |
-//! | `scratch` | Loads a backup into the scratch store, and compares it with its manifest. |
-//! | `chain_reader`, `raw_snapshot` | Read a chain of the archive, and a snapshot. |
+//! | `key_tools` | Lists archived writes, and restores single keys. |
+//! | `replay` | Builds a backup for a point in time: loads an earlier backup, replays the archived writes, and uploads the result. |
+//! | `scratch` | Loads a backup into the scratch store, and compares the data with the backup's manifest. |
+//! | `chain_reader`, `raw_snapshot` | Read a run of archived writes, and a snapshot of a backup. |
 
 mod chain_reader;
 pub mod export;

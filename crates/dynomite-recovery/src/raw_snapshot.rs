@@ -36,8 +36,8 @@ impl RawSnapshot {
         })
     }
 
-    /// Returns the next piece. The data is verified against the manifest only at the end, so do not
-    /// trust it until this returns `None`.
+    /// Returns the next piece of the snapshot. The data is verified against the backup's manifest
+    /// only at the end, so do not trust any piece until this method has returned `None`.
     pub(crate) async fn next_piece(&mut self) -> Result<Option<&[u8]>> {
         self.raw.clear();
         while self.raw.is_empty() && !self.is_verified {

@@ -1,5 +1,5 @@
-//! Loads a snapshot of a backup into a scratch store, a temporary store outside the ring, and
-//! compares the loaded data with the manifest.
+//! Loads a snapshot of a backup into a *scratch store*, a temporary store outside the ring. Then
+//! compares the loaded data with the backup's manifest, which describes the snapshot's contents.
 //!
 //! ```text
 //!  object ─stage─▶ volume ─▶ primary ══copy══▶ an empty store ─▶ its data = manifest?
@@ -31,7 +31,8 @@ use dynomite_sidecar::snapshot::{SnapshotService, backups_of, restore_files, sta
 use dynomite_sidecar::store::redis::modules::check_types;
 use dynomite_sidecar::store::{StoreBackups, connect};
 
-/// The name of the staged file. A pod loads one object at a time.
+/// The name of the file into which the snapshot is downloaded. One name is enough, because a pod
+/// loads one snapshot at a time.
 const NAME: &str = "scratch";
 
 /// How often the store is polled.
@@ -43,14 +44,16 @@ const STORE_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long the store may take to shut down before it is killed.
 const STOP_GRACE_PERIOD: Duration = Duration::from_secs(2);
 
-/// How many times the store may request a full sync. A store that cannot load the data would
-/// otherwise retry for ever.
+/// How many times the store may request a full sync before the load fails. A store that cannot load
+/// the data would otherwise retry for ever.
 const COPIES: u64 = 3;
 
-/// The state of the store's process, as its launcher reports it.
+/// The state of the store's process, as reported by its launcher (the parent process that starts
+/// and stops the store).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ScratchProcess {
-    /// Whether the launcher is connected. Commands are dropped until it is.
+    /// Whether the launcher is connected to the sidecar. Until then, commands to start or stop the
+    /// store are dropped.
     pub(crate) launcher: bool,
     pub(crate) running: bool,
     pub(crate) last_exit: String,
@@ -61,17 +64,19 @@ pub(crate) struct ScratchProcess {
 #[derive(Debug)]
 pub(crate) struct Scratch {
     pub(crate) site: Arc<Site>,
-    /// Serves the staged snapshot to the store, which connects to the sidecar's replication tunnel.
+    /// Sends the downloaded snapshot to the store, when the store connects to the sidecar's
+    /// replication port for a full sync.
     pub(crate) gate: Arc<Gate>,
     pub(crate) launcher: launch::LauncherClient,
     pub(crate) process: watch::Receiver<ScratchProcess>,
-    /// Cached answers, for a caller that lost its answer and asks again. Locked during a load.
+    /// The cached result of each finished request, for a caller that has lost the response and asks
+    /// again. The lock is held during a load, so that only one load runs at a time.
     pub(crate) done: Mutex<BTreeMap<String, BucketAnswer>>,
 }
 
 impl Scratch {
-    /// Loads a snapshot and compares it with its manifest entry. A repeated request gets the cached
-    /// result.
+    /// Loads a snapshot, and compares the data with the snapshot's entry in the backup manifest. A
+    /// repeated request gets the cached result.
     pub(crate) async fn verify(
         &self,
         snapshots: &Arc<SnapshotService>,
@@ -87,8 +92,8 @@ impl Scratch {
             let store = backups_of(expected.store_kind())?;
             let (file, staged) = self.stage(snapshots, order).await?;
             self.begin_store(store, &expected).await?;
-            // Check the release first: a backup that this store is too old to load must not be
-            // reported as damaged.
+            // Check the store's release first. Otherwise a backup would be reported as damaged when
+            // this store is merely too old to load it.
             store.check_release(&self.site, &expected).await?;
             check_types(&self.site, &staged.module_types).await?;
             self.copy(store, file).await?;
@@ -120,8 +125,9 @@ impl Scratch {
         }
     }
 
-    /// Runs `work` with exclusive use of the store, then stops the store and deletes the staged
-    /// files. If a result is cached for `question`, returns that result instead.
+    /// Runs `work` with exclusive use of the store, then stops the store and deletes the downloaded
+    /// files. `question` identifies the request: if its result is cached, returns that result
+    /// instead.
     pub(crate) async fn once(
         &self,
         question: String,
@@ -156,7 +162,8 @@ impl Scratch {
             order,
             placement: Placement::default(),
         };
-        // Staging would wait for missing credentials. Fail instead, and let the operator wait.
+        // Fail at once if credentials are missing, because the download would wait for them. The
+        // operator does the waiting instead.
         staging.look()?;
         // Delete the files of the previous load first, to free their disk space.
         restore_files::tidy(&self.site.store_dir(), "");
@@ -234,7 +241,7 @@ impl Scratch {
 
     /// Waits until the store has exited, and returns that as a failure.
     pub(crate) async fn store_ended(&self) -> JobFailure {
-        // An error means that the sidecar is shutting down.
+        // Ignore an error, which only means that the sidecar is shutting down.
         let _ = self.process.clone().wait_for(|it| !it.running).await;
         let exit = self.process.borrow().last_exit.clone();
         let message = format!(
@@ -256,7 +263,8 @@ impl Scratch {
             if !self.process.borrow().running {
                 return Err(self.store_ended().await);
             }
-            // The store may be unresponsive for a while as it loads the data.
+            // Keep polling if `INFO` fails, because the store may be unresponsive while it loads
+            // the data.
             if let Ok(text) = self.ask(&redis::cmd("INFO")).await
                 && Info::parse(&text).text("master_link_status") == "up"
             {

@@ -1,8 +1,8 @@
-//! `dynomite-sidecar verify`: the sidecar of a verification pod, which loads backups into a scratch
-//! store.
+//! `dynomite-sidecar verify`: the sidecar of a verification pod. It loads backups into a *scratch
+//! store*, a temporary store outside the ring.
 //!
-//! It serves credentials and bucket requests on the mutual-TLS port like a node's sidecar, but
-//! accepts no desired document.
+//! Like a node's sidecar, it accepts credentials and requests about the backup bucket on its
+//! mutual-TLS port. Unlike a node's sidecar, it accepts no node configuration from the operator.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -51,7 +51,8 @@ pub async fn main(site: Site) -> anyhow::Result<ExitCode> {
     let view = watch::Sender::new(view);
     let seen = view.subscribe();
     scratch(&site, &gate, &snapshots, &inputs, heard);
-    // Without a desired document the comparer refuses all requests.
+    // The secure port needs a `Comparer`, which compares replicas. It refuses all requests here,
+    // because this pod has no node configuration.
     let client = PeerClient::new(credentials.clone());
     let comparer = Arc::new(Comparer::new(Arc::clone(&site), client));
     let asked = secure_port::Backends {
@@ -77,7 +78,8 @@ pub async fn main(site: Site) -> anyhow::Result<ExitCode> {
     anyhow::bail!("a server of the sidecar stopped unexpectedly")
 }
 
-/// Connects the snapshot service to the scratch store of this pod.
+/// Gives the snapshot service access to this pod's temporary store, so that the service can verify
+/// backups and replay the archive.
 pub(crate) fn scratch(
     site: &Arc<Site>,
     gate: &Arc<Gate>,
@@ -120,7 +122,8 @@ impl ScratchStore for Scratch {
     }
 }
 
-/// Tracks the events of the store's launcher. All other inputs are dropped unanswered.
+/// Updates `process` from the events of the launcher, which starts and stops the store. All other
+/// inputs are dropped unanswered.
 async fn follow(
     mut heard: mpsc::Receiver<Input>,
     launcher: launch::LauncherClient,
@@ -140,7 +143,7 @@ async fn follow(
             ProcessEvent::Started { .. } => process.send_modify(|process| process.running = true),
             ProcessEvent::Exited { how } => ended(&process, true, how),
             ProcessEvent::LauncherGone => ended(&process, false, "its container ended".to_owned()),
-            // The scratch store has no data worth a clean shutdown.
+            // Kill the store at once, because its temporary data needs no clean shutdown.
             ProcessEvent::Terminating => launcher.stop(Duration::ZERO),
         }
     }

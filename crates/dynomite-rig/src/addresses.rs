@@ -1,4 +1,4 @@
-//! Addresses on loopback that no other test uses.
+//! Allocates loopback addresses that no other test uses.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -1,5 +1,5 @@
-//! Parsed RESP2 and RESP3 replies. An [`Answer`] keeps the exact types, and a [`Reply`] is a plain
-//! value.
+//! Parses RESP2 and RESP3 replies for tests. An [`Answer`] keeps the exact RESP types, and a
+//! [`Reply`] is a simplified value.
 
 use std::fmt;
 use std::io::{self, BufRead};
@@ -9,15 +9,16 @@ const KINDS: [&str; 13] = [
     "+", "-", ":", "$", "*", "=", "~", ">", "%", "_", ",", "#", "(",
 ];
 
-/// An answer with its exact types. It is shown as `+OK`, `$-1` or `*[:1 "text"]`.
+/// A reply with its exact RESP types. It is displayed like `+OK`, `$-1` or `*[:1 "text"]`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Answer {
-    /// The type's first byte on the wire; a null of RESP2 has `$-1` or `*-1`. The kind is empty for
-    /// a key-value pair of a map. It is also empty for the second line of an error in which a store
-    /// has echoed a line break.
+    /// The prefix byte of the RESP type, or `$-1` or `*-1` for a RESP2 null.
+    ///
+    /// It is empty for a key-value pair of a map. It is also empty for a line without a prefix, which
+    /// occurs when a store's error message contains a line break.
     kind: &'static str,
     text: Vec<u8>,
-    /// The elements of a map are pairs.
+    /// The elements of an aggregate type. In a map, each element is a key-value pair.
     elements: Vec<Answer>,
 }
 
@@ -85,14 +86,15 @@ impl Answer {
         self
     }
 
-    /// The same answer with types and lengths only.
+    /// The same answer without its text, so that only the RESP types and the numbers of elements
+    /// remain.
     #[must_use]
     pub fn shape(self) -> Self {
         let elements = self.elements.into_iter().map(Self::shape).collect();
         Self::new(self.kind, Vec::new(), elements)
     }
 
-    /// The outermost type.
+    /// The same answer reduced to its outermost RESP type, without text or elements.
     #[must_use]
     pub fn outline(&self) -> Self {
         Self::new(self.kind, Vec::new(), Vec::new())
@@ -128,7 +130,7 @@ impl fmt::Display for Answer {
     }
 }
 
-/// Shows every byte.
+/// Shows every byte, and escapes those that are not printable.
 impl fmt::Debug for Answer {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{}{}", self.kind, self.text.escape_ascii())?;
@@ -145,7 +147,7 @@ pub fn strings(answer: &str) -> Vec<String> {
     quoted.map(str::to_owned).collect()
 }
 
-/// A reply in RESP 2. A status and a bulk string are both text.
+/// A simplified RESP2 reply. A simple string and a bulk string both become `Text`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
     Nil,
@@ -192,7 +194,8 @@ impl From<Answer> for Reply {
         match answer.kind {
             "+" | "$" => Self::Text(text),
             "-" => Self::Error(text),
-            // Kvrocks also writes unsigned numbers of 64 bits.
+            // Keep a number as text if it does not fit into `i64`, because Kvrocks also returns
+            // unsigned 64-bit numbers.
             ":" => text.parse().map_or(Self::Text(text), Self::Number),
             "$-1" | "*-1" => Self::Nil,
             "*" => Self::List(answer.elements.into_iter().map(Self::from).collect()),

@@ -1,6 +1,8 @@
-//! Does the operator's work for a [`SidecarRing`] that archives its writes. The bucket is a
-//! directory, and all objects are compressed and encrypted. A *group*, the replicas of one token,
-//! is identified by the index of its node in the first rack.
+//! Does the operator's work for a [`SidecarRing`] that archives its writes for point-in-time
+//! recovery. The bucket is a directory, and all objects are compressed and encrypted.
+//!
+//! A *group* is the replicas of one token. It is identified by the index of its node in the first
+//! rack.
 
 use std::fs;
 use std::net::IpAddr;
@@ -23,8 +25,9 @@ const KEY_ID: &str = "zeros";
 
 pub struct Archive(Dir);
 
-/// A base backup of one group: its snapshot, and the object key of the head of the archive chain
-/// that continues from the snapshot.
+/// A base backup of one token, on top of which archived writes can be replayed. `part` is the
+/// snapshot. `head` is the key of the object that describes the archived writes after that
+/// snapshot.
 pub struct Base {
     part: RestorePart,
     head: String,
@@ -33,8 +36,8 @@ pub struct Base {
 impl Archive {
     pub const KEY: [u8; 32] = [0; 32];
 
-    /// Turns archiving on, and returns when each group has a chain (an unbroken run of archived
-    /// writes). The chains' heads are updated even without writes, until
+    /// Turns archiving on, and returns when each token's writes have begun to reach the archive.
+    /// The sidecars keep updating the archive even without writes, until
     /// [`let_idle`](Self::let_idle) is called.
     pub fn start(ring: &mut SidecarRing, interval_seconds: u32) -> Self {
         Self::start_in(Dir::fresh(), ring, interval_seconds)
@@ -86,7 +89,8 @@ impl Archive {
         renameat_with(CWD, bucket, CWD, away, RenameFlags::EXCHANGE).unwrap();
     }
 
-    /// The object keys of the heads of all archive chains.
+    /// The keys of all *head* objects. Each head describes one chain, a gapless run of one token's
+    /// archived writes.
     pub fn heads(&self) -> Vec<String> {
         let list = |under: String| {
             let found = fs::read_dir(self.file(&under)).unwrap();
@@ -97,8 +101,8 @@ impl Archive {
         all.filter(|it| !it.contains('#')).collect()
     }
 
-    /// The end of a group's newest archive chain, from the node reports that the ring's last wait
-    /// has fetched.
+    /// Where the archived writes of one token (`group`) end. It uses the node reports that the last
+    /// call of `wait_until` has fetched.
     pub fn end(ring: &SidecarRing, group: usize) -> Option<&ChainEnd> {
         let ends = ring
             .replicas(group)
@@ -106,7 +110,7 @@ impl Archive {
         ends.max_by_key(|it| (&it.name, it.reach()))
     }
 
-    /// Waits until the writes of all groups are archived up to `time`. Meanwhile, sends the
+    /// Waits until the writes of all tokens are archived up to `time`. Meanwhile, sends the
     /// encryption key again to sidecars that have restarted.
     pub fn wait_for(ring: &mut SidecarRing, time: Timestamp) {
         ring.wait_until("the archive reaches the time", |ring| {
@@ -123,8 +127,8 @@ impl Archive {
         });
     }
 
-    /// Takes a snapshot of a follower in each group. Also returns the earliest time to which these
-    /// snapshots can be restored.
+    /// Takes a snapshot of one follower for each token. Also returns the earliest time to which
+    /// these snapshots can be restored.
     pub fn back_up(&self, ring: &mut SidecarRing) -> (Vec<Base>, Timestamp) {
         let backup = new_backup();
         let follower = |group| ring.replicas(group).rfind(|it| !ring.leads(*it)).unwrap();
@@ -172,8 +176,8 @@ impl Archive {
         (bases, from)
     }
 
-    /// Replays the archive on top of `base` in a scratch pod, and returns a snapshot of the group's
-    /// data at `time`.
+    /// Replays the archive on top of the backup `base`, in the temporary pod `scratch`. Returns a
+    /// snapshot of that token's data at `time`.
     pub fn derive(
         &self,
         ring: &SidecarRing,
@@ -184,7 +188,7 @@ impl Archive {
         self.try_derive(ring, scratch, base, time).unwrap()
     }
 
-    /// Like [`Self::derive`], but returns the scratch pod's answer as an error if the replay fails.
+    /// Like [`Self::derive`], but returns an error instead of panicking if the replay fails.
     pub fn try_derive(
         &self,
         ring: &SidecarRing,
@@ -216,8 +220,9 @@ impl Archive {
         }
     }
 
-    /// Restores the ring: takes it out of service, loads each group's part into the first rack, and
-    /// makes the other racks copy from that rack.
+    /// Restores the ring from `parts`, one snapshot for each token. It takes the ring out of
+    /// service, loads the snapshots into the first rack, and makes the other racks copy from that
+    /// rack.
     pub fn restore(&self, ring: &mut SidecarRing, parts: &[RestorePart]) {
         let restore = new_backup();
         let hold = Hold {
@@ -290,8 +295,8 @@ impl Archive {
 
 /// Sends the encryption key to a sidecar. Returns whether the sidecar has answered.
 pub(crate) fn hand_key(host: IpAddr) -> bool {
-    // A report lists only the credentials of backup stores. Add an empty entry, so that the report
-    // shows whether the key has arrived.
+    // Also send empty credentials for a backup store, so that the sidecar's report shows whether
+    // this request has arrived. The report lists such credentials, but no encryption keys.
     let credentials = json!({
         "stores": {"main": {"id": "empty", "entries": {}}},
         "encryptionKeys": {KEY_ID: "A".repeat(43) + "="},

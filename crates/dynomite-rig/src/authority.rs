@@ -1,4 +1,4 @@
-//! TLS certificates and keys, generated for each test.
+//! Generates TLS certificates and keys for each test.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ pub const PEER: &str = "peer of the ring";
 
 pub struct Authority(CertifiedIssuer<'static, KeyPair>);
 
-/// A certificate and its key, PEM.
+/// A certificate and its private key, both in PEM format.
 #[derive(Clone)]
 pub struct Identity {
     pub certificate: String,
@@ -84,7 +84,8 @@ impl Authority {
             Some(own) => {
                 let key = PrivateKeyDer::from_pem_slice(own.key.as_bytes()).unwrap();
                 let chain = CertificateDer::from_pem_slice(own.certificate.as_bytes()).unwrap();
-                // Unlike `with_client_auth_cert`, this also sends a certificate of the wrong kind.
+                // Use a resolver instead of `with_client_auth_cert`, so that a test can also send a
+                // certificate of the wrong kind.
                 let key = rustls::crypto::ring::sign::any_supported_type(&key).unwrap();
                 let own = SingleCertAndKey::from(CertifiedKey::new(vec![chain], key));
                 builder.with_client_cert_resolver(Arc::new(own))
@@ -99,8 +100,9 @@ impl Identity {
     /// checked before the signature.
     #[must_use]
     pub fn into_version_1(mut self) -> Self {
-        // If the certificate has a long name, its version field is byte 12 of the DER. In Base64,
-        // `Ag` encodes a first byte of 2 (version 3), and `AA` a first byte of 0 (version 1).
+        // Patch the version field in the PEM text. With a long name in the certificate, that field
+        // is byte 12 of the DER, and so starts at character 16 of the Base64. `Ag` encodes the byte
+        // 2 (version 3), and `AA` the byte 0 (version 1).
         let at = self.certificate.find('\n').unwrap() + 1 + 16;
         assert_eq!(&self.certificate[at..at + 2], "Ag");
         self.certificate.replace_range(at..at + 2, "AA");

@@ -1,12 +1,12 @@
-//! Programs with a wall clock that is ahead or behind.
+//! Runs programs with a wall clock that is ahead or behind.
 
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// A preloaded library that replaces the three wall-clock functions of libc. It must not allocate,
-/// because Redis' allocator reads the clock while it initialises. That is why Redis hangs with
-/// libfaketime.
+/// The C source of an `LD_PRELOAD` library that replaces the three wall-clock functions of libc.
+/// The library must not allocate, because Redis' allocator reads the clock while it initialises.
+/// For that reason, Redis hangs with libfaketime.
 const LIBRARY: &str = r"
 #include <sys/syscall.h>
 #include <sys/time.h>
@@ -37,7 +37,8 @@ time_t time(time_t *out) {
 }
 ";
 
-/// Gives a program a clock that is `millis` ahead. The library is kept in `dir`.
+/// Makes `command` run with a clock that is `millis` milliseconds ahead. The preloaded library that
+/// shifts the clock is compiled into `dir`.
 pub(crate) fn ahead(command: Command, millis: usize, dir: &Path) -> Command {
     if millis == 0 {
         return command;

@@ -46,7 +46,7 @@ impl Connection {
         Ok(Self(BufReader::new(Stream { socket, tls: None })))
     }
 
-    /// The handshake happens with the first request.
+    /// Connects with TLS 1.3. The handshake happens with the first request.
     pub fn tls(address: SocketAddr, trusted: &Authority, own: Option<&Identity>) -> Self {
         Self::tls_of(&rustls::version::TLS13, address, trusted, own)
     }
@@ -116,8 +116,8 @@ impl Connection {
         self.send_words(&[words]).unwrap();
     }
 
-    /// `None` if the server has closed the connection. With TLS, a close without `close_notify` is
-    /// an error.
+    /// Reads the next answer. Returns `None` if the server has closed the connection. With TLS, a
+    /// close without `close_notify` is an error.
     pub fn next_answer(&mut self) -> io::Result<Option<Answer>> {
         if self.0.fill_buf()?.is_empty() {
             return Ok(None);
@@ -164,7 +164,8 @@ impl Connection {
         self.send_words(&words_of(requests)).unwrap();
     }
 
-    /// The text of the next answer, or `closed`.
+    /// Reads the next answer and formats it as text. Returns `closed` if the server has closed the
+    /// connection.
     #[track_caller]
     pub fn answer(&mut self) -> String {
         self.answers(1)
@@ -200,7 +201,8 @@ impl Connection {
         self.try_answers(requests.len())
     }
 
-    /// The answer to a request, which must be a string.
+    /// Sends one request, and returns the bytes of its answer. Panics unless the answer is a bulk
+    /// string.
     #[track_caller]
     pub fn ask_for_bytes(&mut self, request: &str) -> Vec<u8> {
         self.send_text(request);

@@ -1,5 +1,6 @@
-//! Two linked rings: a home datacenter and a datacenter that follows it. Relays replace the
-//! sidecars' tunnel between them.
+//! Runs two linked rings: a home datacenter, and a datacenter that replicates from the home. In
+//! production, the sidecars carry the traffic between datacenters. Here, test proxies ([`Relay`])
+//! carry it.
 
 use std::path::Path;
 use std::time::Duration;
@@ -17,7 +18,7 @@ pub struct Datacenters {
 }
 
 impl Datacenters {
-    /// `dc1` is the home. A message between the datacenters takes `delay`.
+    /// Starts both rings, with `dc1` as the home. A message between the datacenters takes `delay`.
     pub fn start(engine: &Engine, store: &Path, shape: Shape, delay: Duration) -> Self {
         Self::start_mixed(engine, [store; 2], shape, delay)
     }
@@ -46,7 +47,8 @@ impl Datacenters {
         both
     }
 
-    /// Waits until the home has a leader, and the other datacenter keeps up with it without a copy.
+    /// Waits until each token of the home has a leader, and the other datacenter replicates from
+    /// the home. Panics if a node needs a full copy.
     pub fn wait_until_settled(&self) {
         for (ring, role) in [
             (&self.home, HomeRole::Home),
@@ -80,8 +82,8 @@ impl Datacenters {
         self.home.wait_until_equal_to(&[&self.following]);
     }
 
-    /// Closes the channels between the datacenters. After a node has restarted, call this and then
-    /// [`Self::connect`].
+    /// Closes the replication connections between the datacenters. After a node has restarted, call
+    /// this and then [`Self::connect`].
     pub fn disconnect(&mut self) {
         self.channels.clear();
     }

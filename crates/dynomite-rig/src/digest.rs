@@ -1,4 +1,5 @@
-//! Digests of a store's data. Kvrocks has no `DEBUG DIGEST`, so a script reads its keys.
+//! Computes digests of a store's data, so that tests can compare stores. Kvrocks has no `DEBUG
+//! DIGEST`, so there a Lua script reads the keys.
 
 use std::collections::BTreeMap;
 

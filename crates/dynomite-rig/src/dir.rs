@@ -1,4 +1,4 @@
-//! The directory of a test's sockets, settings and logs.
+//! Provides a temporary directory for a test's sockets, settings and logs.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,8 @@ use dynomite_protocol::access::{ACCESS_FILE, AccessFile};
 pub struct Dir(PathBuf);
 
 impl Dir {
-    /// The path is short, because a socket's path has at most 107 bytes.
+    /// Creates an empty directory. Its path is kept short, because the path of a Unix socket has at
+    /// most 107 bytes.
     pub fn fresh() -> Self {
         Self::fresh_in(&std::env::temp_dir())
     }
@@ -24,7 +25,8 @@ impl Dir {
         Self(dir)
     }
 
-    /// Replaces the access file of the nodes in this directory, as the sidecar does.
+    /// Atomically replaces the access file (users and TLS settings) of the nodes in this directory,
+    /// as the sidecar does.
     pub fn write_access_file(&self, file: &AccessFile) {
         self.write_access_text(&serde_json::to_string(file).unwrap());
     }

@@ -53,7 +53,8 @@ impl Disk {
     pub fn under(programs: Programs, dir: &Path) -> Programs {
         let (source, library) = (dir.join("disk.c"), dir.join("disk.so"));
         let wrap = |program: &Path, process: NodeProcess| {
-            // A node's processes start in its directory.
+            // Use paths relative to the working directory, because a node's processes start in the
+            // node's directory.
             let text = format!(
                 "#!/bin/sh\nmkdir -p disk\nexport DISK_DATA=\"$(pwd -P)/data\" DISK_NOTES=\"$PWD/disk\" \
                  DISK_PROGRAM={} LD_PRELOAD='{}'\nexec '{}' \"$@\"\n",
@@ -87,7 +88,7 @@ impl Disk {
         File::create(faults.join(format!("{}-{fault:?}", process.name()))).unwrap();
     }
 
-    /// Whether the store has run into the fault.
+    /// Whether the store has run into the injected disk fault.
     pub fn is_hit(&self) -> bool {
         self.notes.join("hit").exists()
     }

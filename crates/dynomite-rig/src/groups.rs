@@ -1,4 +1,4 @@
-//! A ring for tests of rescaling, with two *groups*; a group is the replicas of one token. This
+//! Runs a ring with two *groups* for tests of rescaling. A group is the replicas of one token. This
 //! module does the operator's part in moving a range of keys from one group to the other.
 
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use dynomite_protocol::token::Token;
 use crate::waiting::eventually_some;
 use crate::{Connection, Engine, Member, Ring, Shape, Store, eventually};
 
-/// At first, `OLD` owns all keys, and `NEW` owns no key.
+/// The token of the first replica group. At the start it owns all keys, and `NEW` owns none.
 pub const OLD: Token = Token(1_000_000_000);
 pub const NEW: Token = Token(3_000_000_000);
 
@@ -44,8 +44,8 @@ impl Groups {
         };
         groups.set_task(None);
         groups.wait_for_leaders();
-        // Make each group's preferred rack the leader now. Otherwise that election would happen
-        // half a minute later, and a change of leader aborts a move.
+        // Move each token's leadership to its preferred rack now. Otherwise that election would
+        // happen half a minute later, and a change of leader aborts a key migration.
         for (place, group) in [OLD, NEW].into_iter().enumerate() {
             eventually("the preferred rack leads", || {
                 let leader = groups.leader(group);
@@ -125,7 +125,8 @@ impl Groups {
         }
     }
 
-    /// Starts moving a range. `after` lists the groups that own a range when the move is complete.
+    /// Starts migrating a range of keys between the two tokens. `after` lists the tokens that own
+    /// keys when the migration is complete.
     pub fn begin(&mut self, after: &[Token]) {
         self.sweep();
         let owners = owners(after);
@@ -147,8 +148,8 @@ impl Groups {
         (it, self.leader(source))
     }
 
-    /// Waits until the report of the source group's leader satisfies `holds`. Panics if the move
-    /// fails first.
+    /// Waits until the leader of the token that is giving up keys reports a state that satisfies
+    /// `holds`. Panics if the key migration fails first.
     pub fn wait_for(&self, what: &str, holds: impl Fn(&RescaleFacts) -> bool) -> RescaleFacts {
         let ((_, source), mut facts) = (self.present_move(), RescaleFacts::default());
         eventually(what, || {
@@ -166,8 +167,8 @@ impl Groups {
         self.wait_for("the range is copied", |it| it.is_copied)
     }
 
-    /// Completes the move. The source group keeps its copies of the moved keys until the next
-    /// [`Self::sweep`] deletes them.
+    /// Completes the key migration. The previous owner keeps its copies of the migrated keys until
+    /// the next [`Self::sweep`] deletes them.
     pub fn hand_over(&mut self) {
         self.wait_until_copied();
         let order = self.present_move().0.clone();
@@ -182,7 +183,8 @@ impl Groups {
         self.set_task(None);
     }
 
-    /// Waits until the move fails, and then deletes the keys that it has already copied.
+    /// Waits until the key migration fails, and then deletes the keys that were already copied to
+    /// the target.
     pub fn abandon(&mut self) -> MoveFailure {
         let facts = self.wait_for("the move fails", |it| it.failure.is_some());
         self.desired.map = self.desired.map.abandoned();
@@ -195,7 +197,8 @@ fn owners(groups: &[Token]) -> Owners {
     Owners::of_ids(groups.iter().copied()).unwrap()
 }
 
-/// A hash tag whose keys belong to this group when both groups have a range.
+/// A hash tag whose keys belong to the token `group`, provided that both `OLD` and `NEW` own a
+/// range of keys.
 pub fn tag_of(group: Token) -> String {
     let owner = |letter| owners(&[OLD, NEW]).group_of(Hash::default().token(&[letter]));
     let letter = (b'a'..=b'z').find(|it| owner(*it) == group).unwrap();

@@ -4,7 +4,7 @@
 //!   [`Datacenters`] links two rings, and [`Groups`] moves a range of keys within a ring.
 //! - [`SidecarRing`] starts the ring of `dynomite-local` instead, which has real sidecars. Its nodes
 //!   can run on a [`Disk`] that fails on demand, or on a [`SmallVolume`] that fills up.
-//!   [`Archive`] turns on archiving of writes, and a [`Scratch`] pod replays the archive.
+//!   [`Archive`] turns on archiving of writes, and a temporary [`Scratch`] pod replays the archive.
 //! - [`Node`] is one running [`Engine`], and [`Store`] runs one of the [`stores`]. Each is killed on drop.
 //!   A store can load the [`TestModule`].
 //! - [`Connection`] is a client for nodes and stores. It reads an [`Answer`] with its exact types, or a plain [`Reply`].

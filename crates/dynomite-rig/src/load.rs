@@ -1,4 +1,4 @@
-//! A load that writes at a fixed rate, and records the latency of each write.
+//! Generates a test load that writes at a fixed rate, and records the latency of each write.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use crate::{Connection, Reply, Ring};
 
-/// Every fifth write of one connection sets this key to the microseconds since the start of the load.
+/// A key that shows how current a replica is. On one connection, every fifth write sets this key to
+/// the microseconds since the start of the load.
 pub const CLOCK: &str = "clock";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -42,7 +43,8 @@ impl Writes {
 /// Writes at a fixed rate, over one connection to each node. No write waits for an earlier answer, so a
 /// slow ring does not lower the load.
 pub struct Load {
-    /// The writers stop when this is dropped.
+    /// The start time of the load. The writer threads hold weak references to it, and stop when it
+    /// is dropped.
     start: Arc<Instant>,
     connections: Vec<JoinHandle<Vec<Duration>>>,
 }
@@ -53,7 +55,7 @@ impl Load {
         Self::start(&nodes.collect::<Vec<_>>(), rate, writes, "")
     }
 
-    /// All keys begin with `prefix`.
+    /// Starts a load of `SET` commands whose keys all begin with `prefix`.
     pub fn with_prefix(nodes: &[SocketAddr], rate: u32, prefix: &str) -> Self {
         Self::start(nodes, rate, Writes::Sets, prefix)
     }

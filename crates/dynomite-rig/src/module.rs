@@ -1,4 +1,5 @@
-//! Small fake Redis modules, because no distribution has builds of the real modules.
+//! Builds small fake Redis modules for tests, because no Linux distribution packages the real
+//! modules.
 //!
 //! `module.c` poses as the JSON module. Its commands have the names of real commands, declare their
 //! keys in the same way, and are replicated verbatim. `TEXT.JOIN source destination` is its only
@@ -18,7 +19,7 @@ use dynomite_protocol::store::Module;
 
 use crate::Dir;
 
-/// The files are deleted when this is dropped.
+/// A compiled Redis module in a temporary directory, which is deleted on drop.
 pub struct TestModule(Dir, Module);
 
 impl TestModule {
@@ -67,8 +68,8 @@ impl TestModule {
 
     /// Returns a wrapper script that starts `store` with this module loaded.
     pub fn within(&self, store: &Path) -> PathBuf {
-        // The script's path includes the store's full path. Different releases have the same file
-        // name, and the rig caches each store's version by path.
+        // Include the store's full path in the script's path. Different releases have the same file
+        // name, and `stores::is_release` caches each store's version by path.
         let script = self.0.join(store.strip_prefix("/").unwrap_or(store));
         fs::create_dir_all(script.parent().unwrap()).unwrap();
         let (file, settings) = (self.file(), self.1.settings().iter());

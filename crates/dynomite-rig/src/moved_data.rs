@@ -1,4 +1,4 @@
-//! Test data for moving a range of keys in a rescale. Tests and benchmarks share it.
+//! Creates the data that tests and benchmarks migrate between tokens in a rescale.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use crate::{Connection, Groups, NEW, OLD, Reply, StopOnDrop, eventually, tag_of};
 
-/// Writes keys in the range that will move. The values are random, so that a store cannot compress
-/// them.
+/// Writes keys that the rescale will migrate to the token `NEW`. The values are random, so that a
+/// store cannot compress them.
 pub fn fill_range(mut client: Connection, keys: usize, bytes: usize) {
     let (tag, mut state) = (tag_of(NEW), 1_u64);
     let letter = |_| {
@@ -25,7 +25,7 @@ pub fn fill_range(mut client: Connection, keys: usize, bytes: usize) {
     }
 }
 
-/// Waits until each replica of the new group has the keys of [`fill_range`].
+/// Waits until each replica of the token `NEW` has the keys that [`fill_range`] has written.
 pub fn wait_for_range(groups: &Groups, keys: usize) {
     for member in groups.of(NEW) {
         eventually("the replica has all keys", || {
@@ -40,7 +40,8 @@ pub fn wait_for_range(groups: &Groups, keys: usize) {
     }
 }
 
-/// A list, a sorted set, a hash and a stream. The field is the number of elements in each.
+/// A list, a sorted set, a hash and a stream that a client edits during a key migration. The field
+/// is the number of elements in each.
 pub struct BusyCollections(u32);
 
 impl BusyCollections {
@@ -58,8 +59,8 @@ impl BusyCollections {
         Self(thousands * 1000)
     }
 
-    /// Moves all keys while a client edits the collections, and checks that their lengths are
-    /// unchanged afterwards. Returns the duration of the move.
+    /// Migrates all keys to the token `NEW` while a client edits the collections, and checks that
+    /// their lengths are unchanged afterwards. Returns the duration of the migration.
     pub fn move_while_edited(self, groups: &mut Groups) -> Duration {
         let (Self(length), mut client, stop) = (self, groups.client(OLD), &AtomicBool::new(false));
         let moved = thread::scope(|scope| {

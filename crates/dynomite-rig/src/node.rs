@@ -21,7 +21,7 @@ pub const TOKEN: u32 = 1_383_429_731;
 /// The environment variable that sets the engine's number of threads.
 pub const THREADS: &str = "DYNOMITE_THREADS";
 
-/// A `dynomite` program.
+/// The engine's binary, `dynomite`, and the options with which tests start it.
 #[derive(Clone)]
 pub struct Engine {
     program: PathBuf,
@@ -70,9 +70,10 @@ pub struct NodeConfig<'a> {
     pub token: u32,
     pub addresses: Addresses,
     pub timeout: Duration,
-    /// How often the node polls its seed [`Provider`]. `None` if it has no provider.
+    /// How often the node polls its [`Provider`] for the list of peers. `None` if the node has no
+    /// provider.
     pub seeds_interval: Option<Duration>,
-    /// Further lines of the file.
+    /// Further lines to append to `dynomite.yml`.
     pub settings: &'a str,
 }
 
@@ -97,7 +98,7 @@ impl<'a> NodeConfig<'a> {
         self
     }
 
-    /// Writes the file, and returns its path.
+    /// Writes the node's `dynomite.yml`, and returns its path.
     pub fn write(&self) -> PathBuf {
         let provider = self.seeds_interval.map_or(String::new(), |it| {
             let millis = it.as_millis();
@@ -145,10 +146,10 @@ impl<'a> NodeConfig<'a> {
     }
 }
 
-/// A running `dynomite`.
+/// A running engine process, which is killed on drop.
 pub struct Node {
     child: Child,
-    /// Rack, datacenter and token, as in a seed.
+    /// The node's `rack:datacenter:token`, as it appears in a peer list.
     place: String,
     provider: Option<Provider>,
     log: PathBuf,
@@ -159,12 +160,12 @@ pub struct Node {
 }
 
 impl Node {
-    /// The seed entry by which peers find this node.
+    /// The node's entry in a peer list (a *seed*): its address, rack, datacenter and token.
     pub fn seed(&self) -> String {
         self.seed_at(self.peers)
     }
 
-    /// The seed entry for peers that reach this node through a relay at `address`.
+    /// Like [`Self::seed`], for peers that reach this node through a test proxy at `address`.
     pub fn seed_at(&self, address: SocketAddr) -> String {
         format!("{address}:{}", self.place)
     }
@@ -178,7 +179,7 @@ impl Node {
         eventually_some("the node takes clients", connect)
     }
 
-    /// Waits for the admin port, and sets the timeout of requests.
+    /// Waits until the engine's admin port answers, and then sets the engine's request timeout.
     pub fn set_timeout(&self, timeout: Duration) {
         let path = format!("/set_timeout/{}", timeout.as_millis());
         eventually("the admin port answers", || self.get(&path).is_some());
@@ -201,7 +202,7 @@ impl Node {
         self.call("GET", path, "").unwrap()
     }
 
-    /// Posts a body; returns the status and the body of the answer.
+    /// Sends a `POST` to the admin port, and returns the status code and the response body.
     pub fn post(&self, path: &str, body: &str) -> (u16, String) {
         self.call("POST", path, body).unwrap()
     }

@@ -1,13 +1,13 @@
-//! An HTTP server that gives an engine its list of seeds, in the protocol of Netflix's Florida
-//! sidecar.
+//! An HTTP server that gives an engine its list of peers (*seeds*). It speaks the protocol of
+//! Florida, the sidecar of Netflix's Dynomite.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc::{Sender, TryRecvError, channel};
 use std::time::Duration;
 
-/// How long a request is held while the first seed list is not yet set. After a 503, an engine
-/// backs off for 250 ms, which would be most of a ring's startup time.
+/// How long the server delays its response while the test has not yet set a peer list. An immediate
+/// 503 would make the engine back off for 250 ms, which would be most of a ring's startup time.
 const FIRST_LIST_TIMEOUT: Duration = Duration::from_millis(500);
 const REFUSAL: &str = "HTTP/1.0 503 Service Unavailable\r\n\r\n";
 
@@ -17,7 +17,7 @@ pub struct Provider {
 }
 
 impl Provider {
-    /// Starts the provider. It answers 503 until the first list is set.
+    /// Starts the server. It answers 503 until the test sets the first peer list.
     pub(crate) fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
@@ -46,7 +46,8 @@ impl Provider {
         self.set_with_headers(&[], seeds);
     }
 
-    /// Each header is one line, without its line break.
+    /// Sets the peer list, and further HTTP headers for the response. Each header is one line,
+    /// without its line break.
     pub fn set_with_headers(&self, headers: &[String], seeds: &str) {
         let head: String = headers.iter().flat_map(|line| [line, "\r\n"]).collect();
         let answer = format!("HTTP/1.0 200 OK\r\nContent-Type: text/plain\r\n{head}\r\n{seeds}");
@@ -55,7 +56,7 @@ impl Provider {
 }
 
 impl Drop for Provider {
-    /// Closes the channel, and connects once to wake the accepting thread, which then exits.
+    /// Closes the `mpsc` channel, and connects once to wake the server thread, which then exits.
     fn drop(&mut self) {
         self.answers = channel().0;
         let _ = TcpStream::connect(self.address);

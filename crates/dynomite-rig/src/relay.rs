@@ -21,13 +21,14 @@ const RECONNECT_BACKOFF: Duration = Duration::from_millis(50);
 struct State {
     is_cut: bool,
     is_dropped: bool,
-    /// Added to the delay that the relay was started with.
+    /// Extra latency, in addition to the delay that the relay was started with.
     further_delay: Duration,
     /// All bytes that have passed, if the relay records them (see [`Relay::tap`]).
     seen: Option<Vec<u8>>,
-    /// If set, a bit is flipped in the next chunk that has at least this length.
+    /// If set, the relay flips a bit in the next chunk of data that has at least this many bytes.
     flips_from: Option<usize>,
-    /// The next answer with these bytes is replaced by this number of copies.
+    /// If set, a reply text and a count. The relay delivers the next occurrence of that reply so
+    /// many times instead of once.
     spoils: Option<(String, usize)>,
 }
 
@@ -57,16 +58,18 @@ fn position(bytes: &[u8], text: &str) -> Option<usize> {
 
 type Shared = Arc<(Mutex<State>, Condvar)>;
 
-/// Forwards connections. A cut relay acts like a network partition: it forwards nothing and closes
-/// nothing. After [`Relay::mend`], it delivers the bytes that it has held back.
+/// A proxy that forwards connections. After [`Relay::cut`], it acts like a network partition: it
+/// forwards nothing and closes nothing. After [`Relay::mend`], it delivers the bytes that it has
+/// held back.
 pub struct Relay {
-    /// `None` for a channel between datacenters, which dials both of its ends.
+    /// The listening socket. `None` for a relay between datacenters, which itself connects to both
+    /// engines.
     listener: Option<Arc<Socket>>,
     shared: Shared,
 }
 
 impl Relay {
-    /// Bytes arrive `delay` late, in each direction.
+    /// Starts a relay in front of `target`. It delays all bytes by `delay`, in each direction.
     pub fn start(target: SocketAddr, delay: Duration) -> Self {
         let listener = TcpListener::bind(Addresses::unused().peers).unwrap();
         Self::listen(listener.into(), target.into(), delay)
@@ -185,14 +188,15 @@ impl Relay {
 impl Drop for Relay {
     fn drop(&mut self) {
         self.change(|it| it.is_dropped = true);
-        // Wakes the thread that accepts.
+        // Shut the listener down, so that the thread that is blocked in `accept` wakes up and
+        // exits.
         if let Some(listener) = &self.listener {
             let _ = listener.shutdown(Shutdown::Both);
         }
     }
 }
 
-/// Blocks while the relay is cut. Returns false if the relay was dropped.
+/// Blocks while the relay simulates a network partition. Returns false if the relay was dropped.
 fn wait_until_open(shared: &Shared) -> bool {
     let state = shared.0.lock().unwrap();
     let state = shared.1.wait_while(state, |it| it.is_cut && !it.is_dropped);
@@ -202,7 +206,7 @@ fn wait_until_open(shared: &Shared) -> bool {
 /// Forwards both directions. The returned thread exits when `far` closes.
 fn join(near: Socket, far: Socket, delay: Duration, shared: &Shared) -> thread::JoinHandle<()> {
     let forward = |mut from: Socket, to: Socket, is_answer| {
-        // A Unix socket has no such option.
+        // Ignore the error, because a Unix socket does not have this option.
         let _ = to.set_tcp_nodelay(true);
         let (delayed, shared) = (write_late(to, delay), Arc::clone(shared));
         thread::spawn(move || {
@@ -229,7 +233,7 @@ fn join(near: Socket, far: Socket, delay: Duration, shared: &Shared) -> thread::
 
 /// Writes each chunk when it is due, and closes the connection after the last chunk.
 fn write_late(mut to: Socket, delay: Duration) -> SyncSender<(Instant, Vec<u8>)> {
-    // A longer delay keeps more chunks in flight, so the queue must be larger.
+    // Size the queue by the delay, because a longer delay keeps more chunks in flight.
     let room = 64 * delay.subsec_millis().max(1) as usize;
     let (sender, chunks) = sync_channel::<(Instant, Vec<u8>)>(room);
     thread::spawn(move || {

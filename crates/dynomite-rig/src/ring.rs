@@ -1,5 +1,5 @@
-//! A ring of real engines and stores. This module does the work of the sidecars, and injects the
-//! faults that tests ask for.
+//! Runs a ring of real engines and stores for tests. This module does the work of the sidecars, and
+//! injects the faults that tests ask for.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -29,7 +29,7 @@ use crate::{
     eventually, free_port, usage,
 };
 
-/// An engine and its store.
+/// One node of the test ring: an engine and its store.
 pub struct Member {
     pub node: Node,
     pub store: Store,
@@ -46,16 +46,17 @@ impl Member {
     }
 }
 
-/// Nodes are identified by their index, counted rack by rack. In a ring of one token, a node's
-/// index is also that of its rack.
+/// A running test ring. Nodes are identified by their index, counted rack by rack. In a ring of one
+/// token, a node's index is also that of its rack.
 pub struct Ring {
     members: Vec<Member>,
-    /// The relay for each ordered pair of nodes, as `(from, to, relay)`.
+    /// The test proxy that carries the traffic from one node to another, as `(from, to, relay)`.
     relays: Vec<(usize, usize, Relay)>,
     engine: Engine,
     shape: Shape,
     has_memcached: bool,
-    /// The seeds of another datacenter, for a ring without a home.
+    /// The peer addresses of another datacenter to which this ring forwards its writes. Used only
+    /// if there is no home datacenter.
     remote_seeds: Vec<String>,
     rescale: Option<String>,
     dir: Dir,
@@ -68,8 +69,8 @@ impl Ring {
         Self::start_mixed(engine, &[store], shape)
     }
 
-    /// Like [`Self::start`], with several releases of one kind of store. The nodes get them round
-    /// robin.
+    /// Like [`Self::start`], with several releases of one kind of store. The releases are assigned
+    /// to the nodes round robin.
     pub fn start_mixed(engine: &Engine, stores: &[&Path], shape: Shape) -> Self {
         let ring = Self::without_seeds(engine, stores, shape);
         if ring.has_memcached || ring.follows() {
@@ -239,7 +240,8 @@ impl Ring {
         self.members[node].store.client()
     }
 
-    /// Lets a test kill or restart a store while its engine keeps running.
+    /// The process of a node's store, so that a test can kill or restart it while the engine keeps
+    /// running.
     pub fn store_mut(&mut self, node: usize) -> &mut Store {
         &mut self.members[node].store
     }
@@ -300,8 +302,8 @@ impl Ring {
         });
     }
 
-    /// Switches between the mode with leaders and the classical mode, and waits until every node
-    /// has switched.
+    /// Switches the ring to leader-based replication if `ordered` is true, and otherwise to the
+    /// leaderless (classical) mode. Waits until every node has switched.
     pub fn set_order(&self, ordered: bool) {
         self.provide(ordered);
         if ordered {
@@ -318,7 +320,8 @@ impl Ring {
         }
     }
 
-    /// Asks for a planned switchover to this ring.
+    /// Asks for a planned switchover that makes this ring the home datacenter. `epoch` is the
+    /// number that increases with each change of the home.
     pub fn name_as_home(&mut self, epoch: u16) {
         self.shape.home = DesiredHome::new(self.shape.datacenter, epoch, false);
         self.provide(true);
@@ -334,14 +337,15 @@ impl Ring {
         self.announce(true);
     }
 
-    /// The address at which a sidecar would open this node's channels to other datacenters, and the
-    /// name of this ring's datacenter.
+    /// The address at which a sidecar would pass replication connections from other datacenters to
+    /// this node's engine, and the name of this ring's datacenter.
     pub(crate) fn channel_end(&self, node: usize) -> (SocketAddr, &'static str) {
         let address = ([127, 0, 0, 1], self.members[node].feed_port).into();
         (address, self.shape.datacenter)
     }
 
-    /// Sets the seed list and the HTTP headers that each node gets from its provider.
+    /// Sets the peer list, and the HTTP headers with the replication settings, that each engine
+    /// gets when it next polls its fake sidecar.
     fn announce(&self, ordered: bool) {
         let racks = self.members.iter().step_by(self.shape.tokens.len());
         let racks = racks
@@ -371,8 +375,8 @@ impl Ring {
             let peers = self.nodes().into_iter().filter(|peer| *peer != node);
             let mut seeds: Vec<String> = peers.map(|peer| self.seed(node, peer)).collect();
             seeds.extend_from_slice(&self.remote_seeds);
-            // A single node lists itself, because an engine accepts an empty seed list only after
-            // several polls.
+            // In a ring of one node, list that node itself, because an engine accepts an empty peer
+            // list only after several polls.
             seeds.extend((self.members.len() == 1).then(|| member.node.seed()));
             member
                 .node
@@ -397,7 +401,7 @@ impl Ring {
         node.seed_at(relay.map_or(node.peers, |(.., relay)| relay.address()))
     }
 
-    /// Makes this ring send its writes to the other ring.
+    /// Makes this ring forward its writes to the ring `other`, which acts as another datacenter.
     pub fn forward_to(&mut self, other: &Self) {
         self.remote_seeds = other
             .racks()
@@ -437,9 +441,9 @@ impl Ring {
         })
     }
 
-    /// Makes each token's preferred rack the leader now. Otherwise those elections would happen
-    /// half a minute later. Each token gets only one attempt, because a replica that is starved of
-    /// CPU declines to lead.
+    /// Moves each token's leadership to its preferred rack now. Otherwise those elections would
+    /// happen half a minute later. It tries only once for each token, because a replica that is
+    /// starved of CPU declines to lead.
     pub fn spread_leaders(&self) {
         let misplaced = self.replicas().enumerate().filter_map(|(place, replicas)| {
             let leader = self.leader_among(&replicas);
@@ -492,8 +496,8 @@ impl Ring {
             if !self.shape.has_volumes() {
                 return digest::of_store(store);
             }
-            // Compare only the clients' databases, because a follower on a volume also stores its
-            // applied log position as a key.
+            // Compare only the databases that clients use, because a follower with a volume also
+            // stores its applied log position as a key in an internal database.
             digest::of_clients_databases(store)
         });
     }
@@ -528,7 +532,8 @@ impl Ring {
         usage::kibibytes(self.node(rack).pid(), "VmHWM") / 1024
     }
 
-    /// A store outside the ring, for comparisons.
+    /// Starts a store without an engine, outside the ring, so that a test can compare its replies
+    /// with the ring's.
     pub fn bare_store(&self, program: &Path, name: &str) -> Store {
         Store::start(program, &self.dir, name)
     }
@@ -564,13 +569,13 @@ impl Ring {
     }
 
     /// Replaces a rack's engine and store, in a ring with leaders or a ring of memcached. The new
-    /// node is empty and on standby.
+    /// node is empty, and is on standby: it does not serve clients yet.
     pub fn replace(&mut self, rack: usize, program: &Path) {
         self.restart(rack, program, |_| ());
     }
 
-    /// Waits until the backlog files of a rack have at least `bytes` bytes. Without this wait, a
-    /// slow volume could fall behind and leave a gap in the backlog.
+    /// Waits until a rack has written at least `bytes` bytes of its replication backlog to its
+    /// volume. Without this wait, a slow volume could fall behind and leave a gap in the backlog.
     pub fn wait_for_backlog(&self, rack: usize, bytes: u64) {
         eventually("the backlog is written", || {
             let files = fs::read_dir(self.volume(rack).join("log/backlog"))
@@ -582,7 +587,7 @@ impl Ring {
     }
 
     /// Kills a rack's engine and store, calls `harm` with the path of their volume, and restarts
-    /// both on standby.
+    /// both. The node is then on standby: it does not serve clients yet.
     pub fn restart(&mut self, rack: usize, program: &Path, harm: impl FnOnce(&Path)) {
         drop(self.members.remove(rack));
         harm(&self.volume(rack));
@@ -594,8 +599,8 @@ impl Ring {
         self.provide(!self.has_memcached);
     }
 
-    /// Performs a warm-up as the sidecar does: copies the donor's store to the newcomer, switches
-    /// to live writes at an exact cutover, and lets the newcomer serve.
+    /// Warms up the node `newcomer`, as its sidecar would. It copies the donor's store, switches to
+    /// live writes at the exact offset where the copy ends, and lets the node serve.
     pub fn copy(&self, newcomer: usize, donors: &Self, donor: usize) {
         let (node, mut store) = (self.node(newcomer), self.store(newcomer));
         let donor_port = donors.members[donor].store.port.to_string();
@@ -658,7 +663,8 @@ impl Ring {
 }
 
 impl Drop for Ring {
-    /// After a failure, prints what the nodes report. Engines and stores print their own logs.
+    /// If the test has failed, prints each node's replication state. Engines and stores print their
+    /// own logs.
     fn drop(&mut self) {
         for node in self
             .nodes()

@@ -1,7 +1,7 @@
 //! An in-process S3 server with fault injection. It implements enough of the protocol for one
 //! bucket.
 //!
-//! It keeps objects in memory or, for large ones, only their lengths.
+//! It keeps objects in memory. Tests with large objects can make it discard the uploaded bytes.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -30,11 +30,11 @@ pub const SECRET_KEY: &str = "canary-secret-key-5f0e";
 /// A fault injected into a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// 503 Slow Down.
+    /// The server responds with 503 Slow Down.
     Busy,
     /// The connection is closed while the response is being sent.
     Cut,
-    /// 403 with this code.
+    /// The server responds with 403 and this S3 error code.
     Refused(&'static str),
     /// The server never responds.
     Mute,
@@ -44,7 +44,8 @@ pub enum Fault {
     Unheard,
 }
 
-/// The kind of a request.
+/// The S3 operation of a request. `Create`, `Part`, `Complete` and `Abort` belong to multipart
+/// uploads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Act {
     Create,
@@ -62,18 +63,19 @@ pub enum Act {
 #[derive(Default)]
 pub struct Inside {
     pub objects: BTreeMap<String, Bytes>,
-    /// Uploads that are neither completed nor aborted, with their parts.
+    /// The multipart uploads that are neither completed nor aborted, with their parts.
     pub uploads: BTreeMap<String, BTreeMap<u32, Bytes>>,
     /// The fault for each kind of request, and how many more times it occurs.
     pub faults: BTreeMap<Act, (Fault, usize)>,
     pub acts: Vec<Act>,
-    /// Whether only the lengths of parts are kept.
+    /// Whether the server discards the bytes of uploaded parts, so that large uploads use no
+    /// memory.
     pub forgetful: bool,
     /// Whether the server ignores `If-Match` and the start key of a listing.
     pub careless: bool,
-    /// The delay before a part is answered.
+    /// The delay before the server responds to the upload of a part.
     pub delay: Duration,
-    /// The delay before each piece of an object is sent.
+    /// The delay before each MiB of a download is sent.
     pub lag: Duration,
     next: u64,
 }
@@ -101,7 +103,7 @@ impl S3 {
         };
         let router = Router::new()
             .route("/{bucket}", axum::routing::any(bucket))
-            // Clients add the slash when a request has no key.
+            // Also accept a trailing slash, which clients add when a request has no object key.
             .route("/{bucket}/", axum::routing::any(bucket))
             .route("/{bucket}/{*key}", axum::routing::any(object))
             .layer(axum::extract::DefaultBodyLimit::disable())
@@ -120,7 +122,7 @@ impl S3 {
         self.inside().faults.insert(act, (fault, times));
     }
 
-    /// The `BackupPlace` that points to this server's bucket.
+    /// The bucket's location, in the form in which a sidecar gets it from the operator.
     pub fn place(&self) -> BackupPlace {
         BackupPlace {
             store: "main".to_owned(),
@@ -137,7 +139,7 @@ impl S3 {
         }
     }
 
-    /// Lists the incomplete uploads. All report a start time about an hour into 2026-11-20.
+    /// Lists the incomplete multipart uploads. Each has the fixed start time 2026-11-20 01:00 UTC.
     fn begun(&self, query: &BTreeMap<String, String>) -> Response {
         let prefix = query.get("prefix").cloned().unwrap_or_default();
         let mut body = String::from("<?xml version=\"1.0\"?><ListMultipartUploadsResult>");
@@ -302,7 +304,8 @@ async fn object(
         return failure(501, "NotImplemented");
     };
     let fault = server.fault(act);
-    // `Cut` on a download is injected later, so that part of the object is sent first.
+    // Inject `Cut` into a download later, so that part of the object is sent before the connection
+    // breaks.
     if !(fault == Some(Fault::Cut) && act == Act::Get)
         && let Some(spoilt) = spoilt(fault).await
     {
@@ -381,7 +384,8 @@ async fn object(
 fn tag(content: &Bytes) -> String {
     let mut hasher = DefaultHasher::new();
     content.len().hash(&mut hasher);
-    // Hashing all of a large object would take as long as sending it.
+    // Hash only a sample of the bytes, because hashing all of a large object would take as long as
+    // sending it.
     content
         .iter()
         .step_by(1021)
@@ -429,7 +433,7 @@ fn give(
         (_, Some(Fault::Cut)) => {
             let half = content.slice(..content.len() / 2);
             let broken = futures::stream::iter([Ok(half), Err(std::io::Error::other("cut"))]);
-            // The delay lets the sent bytes arrive before the connection breaks.
+            // Sleep before each piece, so that the sent bytes arrive before the connection breaks.
             Body::from_stream(broken.then(|piece| async {
                 tokio::time::sleep(Duration::from_millis(20)).await;
                 piece

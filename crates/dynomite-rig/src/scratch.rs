@@ -1,5 +1,5 @@
-//! A *scratch pod*, which replays an archive outside the ring. It has two processes:
-//! `dynomite-sidecar verify`, and the launcher of its store.
+//! Simulates a *scratch pod*, a temporary pod outside the ring that replays archived writes. It has
+//! two processes: `dynomite-sidecar verify`, and the launcher that starts and stops the store.
 
 use std::fs::File;
 use std::net::IpAddr;
@@ -60,7 +60,7 @@ impl Scratch {
         Pid::from_child(&self.sidecar)
     }
 
-    /// The store runs only during a replay.
+    /// The process ID of the pod's store, if it is running. The store runs only during a replay.
     pub fn store(&self) -> Option<Pid> {
         self.store.program()
     }

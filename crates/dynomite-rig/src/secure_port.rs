@@ -1,4 +1,4 @@
-//! The operator's calls to the mutual-TLS port of a sidecar.
+//! Calls the mutual-TLS port of a sidecar, as the operator would.
 
 use std::fs;
 use std::io::Read as _;
@@ -12,8 +12,8 @@ use serde_json::Value;
 
 use crate::{Authority, Connection, Identity};
 
-/// The rig's own CA. `dynomite-local` discards the key of its CA, so that CA cannot issue a
-/// certificate for an operator.
+/// The CA for the certificates of the sidecars and the operator. Tests need their own CA, because
+/// `dynomite-local` discards its CA's key, and so cannot issue a certificate for the operator.
 static AUTHORITY: LazyLock<Authority> = LazyLock::new(|| Authority::new("ring"));
 static OPERATOR: LazyLock<Identity> = LazyLock::new(|| AUTHORITY.issue(CN_OPERATOR));
 

@@ -1,4 +1,4 @@
-//! The kind of ring that a test wants.
+//! Describes the ring that a test wants to start: its racks, tokens, storage and settings.
 
 use std::time::Duration;
 
@@ -25,7 +25,8 @@ pub struct Shape {
     /// later do not get it.
     pub(crate) level: Option<&'static str>,
     pub(crate) ordered: bool,
-    /// The delay of the relays between the nodes, if there are relays.
+    /// The delay that test proxies add to the traffic between nodes. `None` if the nodes connect
+    /// directly.
     pub(crate) relayed: Option<Duration>,
     /// Seconds by which each rack's clock is ahead of the rack before it.
     skew: usize,
@@ -47,7 +48,8 @@ impl Shape {
         ..Self::THREE_AT_ONE
     };
 
-    /// A ring in which each token has a leader. A ring of memcached is always classical.
+    /// A ring in which each token has a leader. A ring of memcached ignores that, and is always
+    /// leaderless.
     pub const fn new(racks: usize, tokens: &'static [u32]) -> Self {
         Self {
             datacenter: "dc1",
@@ -74,35 +76,39 @@ impl Shape {
         self
     }
 
-    /// Nodes reach each other through relays, so that the test can cut racks apart.
+    /// Puts test proxies between the nodes, so that the test can partition the network between
+    /// racks.
     #[must_use]
     pub fn relayed(mut self) -> Self {
         self.relayed = Some(Duration::ZERO);
         self
     }
 
-    /// Each message between nodes takes this long.
+    /// Delays each message between nodes by `delay`.
     #[must_use]
     pub fn delayed(mut self, delay: Duration) -> Self {
         self.relayed = Some(delay);
         self
     }
 
-    /// Engines reach their stores through relays, so that the test can corrupt a store's answer.
+    /// Puts a test proxy between each engine and its store, so that the test can corrupt the
+    /// store's replies.
     #[must_use]
     pub fn with_store_relays(mut self) -> Self {
         self.has_store_relays = true;
         self
     }
 
-    /// The stores keep append-only files, and the engines keep their logs on disk.
+    /// Gives each node a volume, on which the store keeps its append-only file and the engine keeps
+    /// its replication log.
     #[must_use]
     pub fn on_volumes(mut self) -> Self {
         self.storage = Storage::Volumes;
         self
     }
 
-    /// A ring on volumes that answers a write when a majority has it on disk.
+    /// Gives each node a volume, and makes the ring acknowledge a write only when a majority has
+    /// synced it to disk.
     #[must_use]
     pub fn durable(mut self) -> Self {
         self.storage = Storage::SyncedVolumes;
@@ -123,7 +129,8 @@ impl Shape {
         self
     }
 
-    /// Sets the home datacenter. A ring in any other datacenter starts on standby.
+    /// Sets the home datacenter. A ring in any other datacenter starts on standby, in which it
+    /// serves no clients.
     #[must_use]
     pub fn with_home(mut self, datacenter: &str) -> Self {
         self.home = DesiredHome::new(datacenter, 1, false);
@@ -136,7 +143,8 @@ impl Shape {
         self
     }
 
-    /// How often the engines poll their seed list. In pods they poll once a second.
+    /// Sets how often the engines poll for their list of peers. In real pods they poll once a
+    /// second.
     #[must_use]
     pub const fn polling_every(mut self, interval: Duration) -> Self {
         self.seeds_interval = interval;
@@ -165,14 +173,14 @@ impl Shape {
         }
     }
 
-    /// The timeout of requests.
+    /// Sets the engines' request timeout.
     #[must_use]
     pub fn with_timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
     }
 
-    /// Further lines of each `dynomite.yml`.
+    /// Sets further lines to append to each `dynomite.yml`.
     #[must_use]
     pub fn with_settings(mut self, settings: &'static str) -> Self {
         self.settings = settings;

@@ -17,7 +17,7 @@ use crate::turn::Turn;
 use crate::waiting::eventually_some;
 use crate::{Addresses, Connection, Dir, Disk, SmallVolume, eventually, http, secure_port};
 
-/// Three racks, whose nodes are numbered rack after rack.
+/// A test ring of three racks, with real sidecars. Its nodes are numbered rack by rack.
 pub struct SidecarRing {
     supervisor: Supervisor,
     volumes: Vec<SmallVolume>,
@@ -42,8 +42,8 @@ impl SidecarRing {
         })
     }
 
-    /// Starts a ring, and returns when all nodes serve. `change` edits each node's desired document
-    /// before the start.
+    /// Starts a ring, and returns when all nodes serve. Before the start, `change` edits each
+    /// node's desired state, which the operator would normally send.
     pub fn start(
         programs: Programs,
         nodes_per_rack: u8,
@@ -70,7 +70,7 @@ impl SidecarRing {
             }
             secure_port::write_certificates(&node.path().join("tls"), node.site().clients().ip());
             let prepare = |desired: &mut NodeDesired| {
-                // The object keys of backups contain the namespace, so it must be set.
+                // Set a namespace, because it is part of the object keys of backups.
                 "rig".clone_into(&mut desired.cluster.namespace);
                 change(desired);
             };
@@ -87,8 +87,8 @@ impl SidecarRing {
     }
 
     /// Starts a ring with one node in each rack. Each node has a simulated [`Disk`], and also a
-    /// [`SmallVolume`] if `volume_mebibytes` is set. The ring waits only a second for a missing
-    /// replica.
+    /// [`SmallVolume`] if `volume_mebibytes` is set. The ring's wait for a missing replica
+    /// (`wait_seconds`) is shortened to one second.
     pub fn on_disks(
         programs: Programs,
         volume_mebibytes: Option<u64>,
@@ -118,8 +118,8 @@ impl SidecarRing {
         self.wait_until("all nodes serve", |it| it.supervisor.all_serve());
     }
 
-    /// Runs the supervisor, which restarts processes and fetches node reports, until a condition
-    /// holds.
+    /// Waits until `holds` returns true. Meanwhile, restarts dead processes and fetches the
+    /// sidecars' status reports.
     #[track_caller]
     pub fn wait_until(&mut self, what: &str, mut holds: impl FnMut(&Self) -> bool) {
         eventually(what, || {
@@ -144,18 +144,19 @@ impl SidecarRing {
         });
     }
 
-    /// Edits the desired document of a running node. [`Self::node`] still returns the original
-    /// document.
+    /// Edits the desired state of a running node, as the operator would. [`Self::node`] still
+    /// returns the original desired state.
     pub fn change(&self, node: usize, change: impl FnOnce(&mut NodeDesired)) {
         self.node(node).clone().change(change).unwrap();
     }
 
-    /// Kills all processes of these nodes, or starts them again.
+    /// Simulates switching the power of these nodes. Switching off kills all their processes, and
+    /// switching on starts them again.
     pub fn switch(&mut self, nodes: &[usize], is_on: bool) {
         for node in nodes {
             self.node(*node).set_asked(Request::Off, !is_on).unwrap();
-            // Freeze the engines first. In a real power cut, no engine sees its store or its peers
-            // exit.
+            // Freeze the engines before anything is killed, because in a real power cut no engine
+            // sees its store or its peers exit.
             if !is_on && let Some(engine) = self.supervisor.pid(*node, NodeProcess::Engine) {
                 let _ = kill_process(engine, Signal::STOP);
             }
@@ -172,8 +173,8 @@ impl SidecarRing {
         self.switch(&[node], false);
     }
 
-    /// The replication state from a node's last report, if the node was serving. Only a wait such
-    /// as [`Self::wait_until`] fetches reports.
+    /// The replication state from a node's last status report, if the node was serving. Reports are
+    /// refreshed only during a call such as [`Self::wait_until`].
     pub fn serving(&self, node: usize) -> Option<&OrderFacts> {
         self.report(node)
             .filter(|it| report::serves(it))?
@@ -183,7 +184,8 @@ impl SidecarRing {
             .as_ref()
     }
 
-    /// A node's last report. Only a wait such as [`Self::wait_until`] fetches reports.
+    /// The last status report of a node's sidecar. Reports are refreshed only during a call such as
+    /// [`Self::wait_until`].
     pub fn report(&self, node: usize) -> Option<&NodeReport> {
         self.supervisor.nodes().nth(node)?.1
     }

@@ -1,5 +1,5 @@
-//! A small volume for a node, with its own file system in memory, so that a test can really fill
-//! it. Mounting it needs root.
+//! Gives a node a small volume with its own file system, so that a test can really fill it.
+//! Mounting the volume needs root.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
@@ -23,7 +23,8 @@ impl SmallVolume {
         )
     }
 
-    /// A volume with a real file system, in a sparse file beside `path`.
+    /// Mounts a file system of the type `kind`, such as ext4, at `path`. It is backed by a sparse
+    /// file beside `path`.
     pub fn of_kind(kind: &str, path: &Path, mebibytes: u64) -> Option<Self> {
         let image = path.with_extension("image");
         fs::create_dir_all(path).unwrap();
@@ -83,7 +84,7 @@ impl SmallVolume {
 
 impl Drop for SmallVolume {
     fn drop(&mut self) {
-        // Killed processes may still have files open.
+        // Unmount lazily, because killed processes may still have files open.
         let _ = Command::new("umount").arg("--lazy").arg(&self.0).status();
     }
 }

@@ -1,4 +1,4 @@
-//! A real store in a process, with the settings that the sidecar gives it.
+//! Runs a real store as a child process, with the settings that the sidecar would give it.
 
 use std::fs::{self, File};
 use std::io;
@@ -17,8 +17,8 @@ use crate::{Connection, free_port};
 /// ever sets.
 pub const REPLICA_BUFFER: usize = 16 << 20;
 
-/// Redis, Valkey, Kvrocks or memcached. It listens at `<dir>/<name>.sock`. Redis and Valkey load
-/// `<dir>/<name>.rdb`, and Kvrocks keeps its files in `<dir>/<name>-files`.
+/// A running Redis, Valkey, Kvrocks or memcached. It listens at `<dir>/<name>.sock`. Redis and
+/// Valkey load `<dir>/<name>.rdb`, and Kvrocks keeps its files in `<dir>/<name>-files`.
 pub struct Store {
     command: Command,
     child: Child,
@@ -34,8 +34,8 @@ impl Store {
         Self::start_with(program, dir, name, port_for(program), "")
     }
 
-    /// `settings` are further lines of the store's configuration file. They are ignored for
-    /// memcached, which has no such file.
+    /// Starts a store, and waits until it is ready. `settings` are further lines of the store's
+    /// configuration file. They are ignored for memcached, which has no such file.
     pub fn start_with(program: &Path, dir: &Path, name: &str, port: u16, settings: &str) -> Self {
         let store = Self::spawn(Command::new(program), dir, name, port, settings);
         store.ready().unwrap()
@@ -52,7 +52,7 @@ impl Store {
             fs::write(&file, text).unwrap();
         };
         if is_memcached(&program) {
-            // memcached ignores the user unless it is started by root.
+            // memcached needs `-u` when root starts it, and otherwise ignores that option.
             command.args(["-u", "root", "-t", "1", "-m", "256"]);
             match port {
                 0 => command.arg("-s").arg(&socket),
@@ -65,7 +65,7 @@ impl Store {
             ));
             command.arg("-c").arg(&file);
         } else {
-            // Redis 6 always has `DEBUG`, and does not know this setting.
+            // Leave this setting out for Redis 6, which does not know it and always allows `DEBUG`.
             let debug = (!is_redis_6(&program)).then_some("enable-debug-command yes\n");
             write(format!(
                 "dir {}\ndbfilename {name}.rdb\nsave \"\"\nrepl-backlog-size 4194304\n\
@@ -169,8 +169,8 @@ impl Drop for Store {
     }
 }
 
-/// A port on which other stores can replicate from this store. memcached gets 0, because with a
-/// port it would not listen on the socket that engines use.
+/// Chooses the TCP port on which other stores can replicate from this store. memcached gets 0 (no
+/// port), because with a port it would not listen on the Unix socket that engines use.
 pub(crate) fn port_for(program: &Path) -> u16 {
     if is_memcached(program) {
         0

@@ -28,14 +28,15 @@ pub fn releases() -> Vec<PathBuf> {
     servers
 }
 
-/// The default store. A long run adds the next three [`releases`], which are those at the ends of
-/// the supported range of versions.
+/// The stores with which a test repeats itself. Normally that is only the default store. The long
+/// test tier adds the next three [`releases`], which are at the ends of the supported range of
+/// versions.
 pub fn each() -> Vec<PathBuf> {
     first_or(4)
 }
 
-/// The default store, or all [`releases`] in a long run. It is for tests that look for bugs in the
-/// stores.
+/// The stores for tests that look for bugs in the stores themselves: normally only the default
+/// store, and all [`releases`] in the long test tier.
 pub fn each_release() -> Vec<PathBuf> {
     first_or(usize::MAX)
 }
@@ -50,7 +51,7 @@ pub fn first() -> Option<PathBuf> {
     releases().into_iter().next()
 }
 
-/// The store of a series such as `8.1`.
+/// The store binary of a release series such as `8.1`. Skips the test if there is none.
 pub fn release(series: &str) -> Option<PathBuf> {
     let found = releases().into_iter().find(|it| is_release(it, series));
     or_skip(found, &format!("DYNOMITE_STORES has no release {series}"))
@@ -88,8 +89,8 @@ pub fn is_redis_6(program: &Path) -> bool {
 
 /// Whether the version of a Redis or Valkey begins with these numbers.
 pub fn is_release(program: &Path, numbers: &str) -> bool {
-    /// A cache. Each start of a store checks its version, which would otherwise start a second
-    /// process.
+    /// Caches the output of `--version` for each binary. Otherwise each start of a store would run
+    /// a second process to check the version.
     static VERSIONS: Mutex<BTreeMap<PathBuf, Vec<u8>>> = Mutex::new(BTreeMap::new());
     let known = VERSIONS.lock().unwrap().get(program).cloned();
     let version = known.unwrap_or_else(|| {

@@ -32,8 +32,9 @@ pub struct Alone(());
 /// Otherwise it would starve the rings of other tests of CPU, and their leaders would be replaced.
 pub fn alone() -> Alone {
     let own = thread::current().id();
-    // That could deadlock: another test in `alone` would wait for this test's engine, while this
-    // test waits for that test to finish.
+    // Refuse if this test already runs an engine, because that could deadlock. Another test in
+    // `alone` would wait for that engine to exit, while this test waits for the other test to
+    // finish.
     let has_engine = TURNS.lock().unwrap().engines.contains(&own);
     assert!(!has_engine, "call `alone` before the first engine starts");
     change_when(|it| it.alone.is_none(), |it| it.alone = Some(own));
@@ -47,7 +48,7 @@ impl Drop for Alone {
     }
 }
 
-/// The permission to run one engine.
+/// A test's permission to run one engine. It is released on drop.
 pub(crate) struct Turn(ThreadId);
 
 impl Turn {

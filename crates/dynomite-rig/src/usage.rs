@@ -1,4 +1,4 @@
-//! The CPU time and the memory of a process, from `/proc`.
+//! Reads the CPU time and the memory use of a process from `/proc`.
 
 use std::fs;
 

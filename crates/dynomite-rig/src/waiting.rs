@@ -1,11 +1,11 @@
-//! Waiting for conditions.
+//! Lets tests wait for a condition, with a timeout.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 pub const WAIT_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// Waits for a condition.
+/// Polls `holds` until it returns true. Panics after `WAIT_TIMEOUT`, with `what` in the message.
 #[track_caller]
 pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     let start = Instant::now();
@@ -15,7 +15,7 @@ pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// Waits until there is a value.
+/// Polls `find` until it returns a value. Panics after `WAIT_TIMEOUT`.
 #[track_caller]
 pub(crate) fn eventually_some<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
     let mut found = None;

@@ -1,6 +1,6 @@
-//! The background thread. It runs everything that may block or take long, so that requests are
-//! never delayed: the admin port, the seeds provider, the access file, dialling, handshakes and
-//! signals.
+//! Runs the background thread. That thread does everything that may block or take long, so that
+//! clients' requests are never delayed. It serves the admin port, polls the list of peers and
+//! `access.json`, opens connections, performs TLS handshakes and handles signals.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -23,7 +23,8 @@ pub(crate) fn start() -> anyhow::Result<Handle> {
     Ok(handle)
 }
 
-/// The next multiple of `period`. All polls count from one origin, so that they wake the thread together.
+/// The time of the next poll, which is the next multiple of `period`. All polls count from the same
+/// origin, so that they coincide and the background thread wakes up less often.
 pub(crate) fn next_poll(period: Duration) -> Instant {
     static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
     let (origin, now) = (*ORIGIN, Instant::now());
@@ -59,7 +60,9 @@ impl Polls {
     }
 }
 
-/// Reports SIGTERM and SIGINT. Ignores the signals that control the log of Netflix's engine; by
+/// Tells the IO loop to stop on SIGTERM and SIGINT.
+///
+/// Also ignores the signals with which scripts control the log of Netflix's Dynomite, because by
 /// default they would terminate or suspend the process. 21 and 22 are SIGTTIN and SIGTTOU.
 pub(crate) fn watch_signals(background: &Handle, events: &EventSender) -> anyhow::Result<()> {
     let _inside = background.enter();

@@ -1,4 +1,4 @@
-//! The monotonic clock and the wall clock.
+//! Reads the monotonic clock and the wall clock.
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 

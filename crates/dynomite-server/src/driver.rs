@@ -1,4 +1,5 @@
-//! The event loop: feeds socket events to the engine and carries out its outputs.
+//! The IO loop, called the *driver*. It feeds socket events to `Engine`, a state machine that does
+//! no IO, and carries out that state machine's outputs.
 //!
 //! ```text
 //!   listeners ──┐                              ┌─▶ write to sockets
@@ -62,11 +63,11 @@ use processor_meter::ProcessorMeter;
 use store_activity::StoreActivity;
 use transfer::{Reading, Writing};
 
-/// The mio token with which the background thread wakes the loop. It is the first number after the
-/// listeners' tokens.
+/// The mio token with which the background thread wakes the IO loop. It is the first number after
+/// the listeners' mio tokens.
 const BACKGROUND: Token = Token(CALLERS.len());
 
-/// Serves until SIGTERM or SIGINT, then until open requests are answered.
+/// Serves until SIGTERM or SIGINT arrives, and then finishes the open requests.
 pub(crate) fn run(
     config: &Config,
     threads: ThreadCount,
@@ -103,11 +104,11 @@ pub(crate) fn run(
     driver.listeners.open(Party::At(Port::Peers), peers)?;
     driver.waiting_clients = Some(listener::bind(&config.listen, config.backlog)?);
     let stats = listener::bind(&config.stats_listen, config.backlog)?;
-    // Open the volume only after binding the ports, so that a second engine fails before it touches
-    // the files.
+    // Open the files on the volume only after binding the ports. A second engine that is started by
+    // mistake then fails before it touches those files.
     driver.open_volume()?;
-    // The ports are bound, but no connection is accepted until the loop runs, so the access rules
-    // apply to all connections.
+    // Apply the users and TLS rules before the IO loop runs. No connection is accepted until then,
+    // so the rules apply to all connections.
     driver.apply_access(access)?;
     background.spawn(admin::serve(stats, events.clone()));
     background.spawn(source.watch(driver.polls.clone(), events.clone()));
@@ -137,12 +138,13 @@ struct Driver {
     events: EventSender,
     incoming: Receiver<DriverEvent>,
     listeners: Listeners,
-    /// The listener for clients, held back until the engine has connected to its peers.
+    /// The listener for clients, while it is bound but not yet accepting. The IO loop starts
+    /// accepting once the engine has connected to its peers.
     waiting_clients: Option<Listener>,
     connections: Connections,
     doors: Doors,
     links: Links,
-    /// `None` without a `secure_server_option`.
+    /// The peer encryption of Netflix's Dynomite. `None` unless `secure_server_option` is set.
     cipher: Option<NetflixCipher>,
     store_activity: StoreActivity,
     processor_meter: ProcessorMeter,
@@ -179,7 +181,8 @@ impl Driver {
         self.try_tls(now);
     }
 
-    /// The time until the engine's deferred (batched) messages must be sent.
+    /// The time until the engine must send the messages that it is holding back in order to batch
+    /// them.
     fn deferral(&self) -> Option<Duration> {
         Some(
             self.engine
@@ -199,8 +202,8 @@ impl Driver {
     fn take_in(&mut self, ready: &Events) {
         for event in ready {
             if event.token() == BACKGROUND {
-                // Stopping at the limit loses nothing: every event that is sent meanwhile wakes the
-                // loop again.
+                // Handle a bounded number of events. No event is lost, because every event that is
+                // sent meanwhile wakes the loop again.
                 for _ in 0..MAX_EVENTS {
                     let Ok(event) = self.incoming.try_recv() else {
                         break;
@@ -221,7 +224,8 @@ impl Driver {
         }
     }
 
-    /// Carries out the engine's outputs. Bytes are only queued.
+    /// Carries out the engine's pending outputs. Bytes to send are only queued here, and are
+    /// written to the sockets later.
     fn carry_out(&mut self) {
         while let Some(output) = self.engine.poll_output() {
             self.perform(output);
@@ -260,8 +264,8 @@ impl Driver {
             }
             DriverEvent::Seeds(known) => {
                 self.engine.set_quorum_racks(known.quorum_racks);
-                // Set the order before the peers. Otherwise a ring with a leader could briefly send
-                // writes to all replicas, as a classical ring does.
+                // Set the replication mode before the list of peers. Otherwise a ring with leaders
+                // could briefly send each write to all replicas, as a leaderless ring does.
                 self.engine.set_order(now, known.order, known.feed);
                 self.engine.set_rescale(now, known.rescale.map(|it| *it));
                 self.engine.handle_seeds(now, &known.seeds);
@@ -271,7 +275,7 @@ impl Driver {
             DriverEvent::Admin(asked, reply) => {
                 let access = self.access_report();
                 match admin::answer(&mut self.engine, now, &self.pool_name, &access, &asked) {
-                    // The admin client may have disconnected.
+                    // Ignore a failure to send, because the admin client may have disconnected.
                     Reply::Now(answer) => drop(reply.send(answer)),
                     Reply::WhenCut(id) => drop(self.cuts.insert(id, reply)),
                 }
@@ -317,7 +321,7 @@ impl Driver {
                         Ok(cut) => admin::cut_json(&cut),
                         Err(why) => admin::refused(&why),
                     };
-                    // The admin client may have disconnected.
+                    // Ignore a failure to send, because the admin client may have disconnected.
                     let _ = reply.send(answer);
                 }
             }
@@ -372,7 +376,8 @@ impl Driver {
             return;
         };
         let Some(owner) = connection.owner else {
-            // The connection is closed and only lingers, so its input is discarded.
+            // Discard the input, because the engine has closed this connection. It stays open only
+            // so that the other side still gets the last bytes.
             if !read.is_ok_and(|arrival| !arrival.is_last) {
                 self.connections.remove(key);
             }
@@ -388,8 +393,8 @@ impl Driver {
         } else {
             Some(arrival.bytes)
         };
-        // Read the clock after reading the bytes. A leader's lease must be checked against a time
-        // at which the request had already arrived.
+        // Read the clock only after reading the bytes, because the leader's lease must be checked
+        // against a time at which the request had already arrived.
         let bytes = bytes.filter(|bytes| !bytes.is_empty());
         let bytes = match bytes.map(|bytes| self.decipher(key, bytes)).transpose() {
             Ok(bytes) => bytes,
@@ -410,8 +415,8 @@ impl Driver {
         }
     }
 
-    /// Inspects the first bytes of a plaintext connection. Returns them, unless they start a TLS
-    /// handshake or lead to a refusal.
+    /// Inspects the first bytes of a plaintext connection. Returns the bytes for the engine to
+    /// process, or `None` if they start a TLS handshake or the connection is refused.
     fn take_first_bytes(
         &mut self,
         key: ConnectionKey,
@@ -498,9 +503,9 @@ impl Driver {
         }
     }
 
-    /// Starts accepting clients once the engine has connected to its peers, or after a timeout. Any
-    /// earlier, it would refuse requests that it can answer a moment later. Until then, the clients
-    /// wait in the kernel's listen backlog.
+    /// Starts accepting clients once the engine has connected to its peers, or after a timeout. If
+    /// it accepted clients earlier, the engine would refuse requests that it can answer a moment
+    /// later. Until then, the clients wait in the kernel's listen backlog.
     fn let_clients_in(&mut self) -> io::Result<()> {
         let due = self.waiting_clients.take_if(|_| {
             self.engine.has_met_its_peers() || self.clock.now().since_start >= MEET_PEERS_TIMEOUT

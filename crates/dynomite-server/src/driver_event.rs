@@ -1,4 +1,4 @@
-//! The events that the background thread sends to the driver's loop.
+//! The events that the background thread sends to the IO loop.
 
 use std::sync::Arc;
 
@@ -17,30 +17,32 @@ use crate::tls_handshake::{HandshakeError, Port, Secured};
 
 pub(crate) enum DriverEvent {
     Handshake(SessionId, Port, HandshakeEnd),
-    /// The store is connected, and has answered the greeting (the queries about its capabilities).
+    /// The store is connected, and has answered the queries about its features (the `Greeting`).
     StoreUp(Attempt, Socket, Box<Greeting>, Option<ClientLimits>),
-    /// The store answers, but cannot be used for this reason.
+    /// The store answers, but the engine cannot use it. The string is the reason.
     StoreUnfit(Attempt, String),
     StoreLimits(ClientLimits),
     ClearLinkUp(LinkId, Attempt, Socket, ClearLinkTo),
     SecuredLinkUp(LinkId, Attempt, Secured),
     LinkFailed(LinkId, Attempt, LinkFailure),
-    /// The result of retrying TLS with the peer of a plaintext link: whether it worked.
+    /// A plaintext peer was tried again with TLS. The flag is true if TLS worked.
     TlsTried(LinkId, Attempt, bool),
-    /// The listener at which a follower's store connects to replicate from the engine.
+    /// A new listener, to which this node's store connects as a replica while the node is a
+    /// follower.
     Feed(Listener),
     Seeds(ProvidedRing),
     Volume(VolumeEvent),
-    /// The access file has changed.
+    /// The access file (users and TLS keys) has changed. This is its new content, or why that is
+    /// invalid.
     Access(anyhow::Result<Box<Access>>),
     Admin(AdminRequest, oneshot::Sender<AdminAnswer>),
-    /// SIGTERM or SIGINT.
+    /// The process has received SIGTERM or SIGINT.
     Stop,
 }
 
 pub(crate) enum HandshakeEnd {
     Secured(Secured),
-    /// A peer asked for TLS, and this engine has no keys for peers.
+    /// A peer has asked whether this engine speaks TLS, and this engine has no TLS keys for peers.
     Declined,
     Failed {
         from: String,
@@ -77,7 +79,8 @@ impl EventSender {
         (Self { queue, waker }, receiver)
     }
 
-    /// The event is dropped if the driver has stopped, because the process is then exiting.
+    /// Sends an event to the IO loop, and wakes the loop. If the loop has stopped, the event is
+    /// dropped, because the process is then exiting.
     pub(crate) async fn send(&self, event: DriverEvent) {
         if self.queue.send(event).await.is_ok()
             && let Err(error) = self.waker.wake()

@@ -1,4 +1,4 @@
-//! The engine's settings, from the configuration file and from environment variables.
+//! Builds the engine's settings from the configuration file and from environment variables.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::path::PathBuf;
@@ -29,8 +29,9 @@ pub(crate) fn settings(config: &Config, clock: Clock) -> anyhow::Result<Settings
     Ok(settings)
 }
 
-/// The start state. It comes from a variable because the same file must work for Netflix's engine,
-/// which rejects unknown keys.
+/// Whether the engine starts serving at once, or starts on standby. This is an environment
+/// variable, because the configuration file must also work for Netflix's Dynomite, which rejects
+/// unknown keys.
 fn start_state() -> anyhow::Result<Option<RunState>> {
     match std::env::var("DYNOMITE_START_STATE").as_deref() {
         Ok("standby") => Ok(Some(RunState::Standby)),
@@ -49,8 +50,8 @@ fn store_corrections() -> anyhow::Result<bool> {
     }
 }
 
-/// The name of the ring. It is an environment variable, because Netflix's engine rejects unknown
-/// keys in the file.
+/// The name of the ring. This is an environment variable, because the configuration file must also
+/// work for Netflix's Dynomite, which rejects unknown keys.
 fn ring() -> anyhow::Result<Option<String>> {
     let given = std::env::var("DYNOMITE_RING").ok();
     let given = given.filter(|name| !name.is_empty());
@@ -62,8 +63,8 @@ fn ring() -> anyhow::Result<Option<String>> {
     Ok(given)
 }
 
-/// A fixed number of threads. It is an environment variable, because Netflix's engine rejects
-/// unknown keys in the file.
+/// The number of serving threads, if it is fixed. This is an environment variable, because the
+/// configuration file must also work for Netflix's Dynomite, which rejects unknown keys.
 pub(crate) fn threads() -> anyhow::Result<Option<u8>> {
     let given = std::env::var("DYNOMITE_THREADS").unwrap_or_default();
     let count = given.parse().ok();
@@ -76,8 +77,9 @@ pub(crate) fn threads() -> anyhow::Result<Option<u8>> {
     Ok(count)
 }
 
-/// The directory for votes and backlog. It is an environment variable, because Netflix's engine
-/// rejects unknown keys in the file.
+/// The directory for the engine's Raft votes and its replication backlog. This is an environment
+/// variable, because the configuration file must also work for Netflix's Dynomite, which rejects
+/// unknown keys.
 pub(crate) fn log_dir() -> Option<PathBuf> {
     std::env::var_os(LOG_DIR_VARIABLE)
         .filter(|it| !it.is_empty())

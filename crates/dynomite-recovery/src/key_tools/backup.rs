@@ -22,7 +22,7 @@ pub(super) struct Backup<'a> {
 pub(super) trait KeyVisitor: Send {
     fn wants(&self, database: Database, key: &[u8]) -> bool;
     fn visit(&mut self, dumped: DumpedKey) -> impl Future<Output = Result<()>> + Send;
-    /// Called when a snapshot has been read to its end and has passed verification.
+    /// Called after the last key of a snapshot, once the snapshot has passed verification.
     fn finish(&mut self, snapshot: &Snapshot) -> impl Future<Output = Result<()>> + Send;
 }
 
@@ -57,8 +57,8 @@ impl<'a> Backup<'a> {
         .await
     }
 
-    /// Passes the keys of the backup to `visitor`. The payload of a value is included only if it
-    /// has at most `held` bytes.
+    /// Passes the keys of the backup to `visitor`. A key comes with its serialised value only if
+    /// that value has at most `held` bytes.
     pub(super) async fn read(&self, held: usize, visitor: &mut impl KeyVisitor) -> Result<()> {
         let Self { job, manifest, .. } = self;
         let (mut done, all) = (0, manifest.snapshots.iter().map(|it| it.raw.bytes).sum());

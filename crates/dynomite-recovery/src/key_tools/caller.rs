@@ -1,5 +1,5 @@
-//! The connection to the kubectl plugin. It carries lines of JSON, and the work is cancelled when
-//! the plugin disconnects.
+//! Exchanges lines of JSON with the kubectl plugin, and cancels the plugin's request when the
+//! plugin disconnects.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -13,8 +13,8 @@ use tokio::time::{sleep, timeout};
 use super::job::KeyJob;
 
 const LINE_MAX: u64 = 16 << 10;
-/// Timeout for reading or writing a line. A confirmation prompt that nobody answers must not block
-/// the node for other users.
+/// Timeout for reading or writing a line. A node serves one request at a time, so without the
+/// timeout an unanswered confirmation prompt would block all other users.
 const CALLER_TIMEOUT: Duration = Duration::from_mins(10);
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -42,7 +42,8 @@ impl Caller {
         Ok(timeout(CALLER_TIMEOUT, self.0.write_all(line.as_bytes())).await??)
     }
 
-    /// Reports the progress of `work`, and cancels it when the caller closes its input.
+    /// Runs `work`, and sends its progress to the plugin. Cancels `work` when the plugin closes its
+    /// end of the connection.
     pub(super) async fn attend<T>(
         &mut self,
         job: &KeyJob,

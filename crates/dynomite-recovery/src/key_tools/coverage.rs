@@ -1,5 +1,5 @@
-//! Lists the chains of a ring's archive (gapless runs of one token's log), and finds the periods
-//! for which they have the writes of all tokens.
+//! Finds the periods for which a ring's archive has the writes of all tokens. The archive consists
+//! of *chains*: each chain is a gapless run of one token's writes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,24 +17,25 @@ use dynomite_sidecar::snapshot::other_archivers::{OtherArchivers, groups};
 pub(super) const MILLISECOND: Duration = Duration::from_millis(1);
 const CHAINS_MAX: usize = 10_000;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Extra time beyond the upload interval, in which an idle leader logs its next timestamp and the
-/// segment is uploaded.
+/// How much later than the upload interval a write may appear in the archive. An idle leader needs
+/// this time to log its next timestamp and to upload the log.
 const UPLOAD_DELAY: Duration = Duration::from_secs(3);
-/// How long a search waits for the next uploads.
+/// How long a search waits for the latest writes to be uploaded to the archive.
 pub(super) const UPLOAD_WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct Coverage {
-    /// Each chain with its head, and the time up to which the chain has all writes. In an idle
-    /// ring, that time is later than the time in the head.
+    /// Each chain (a gapless run of one token's archived writes), its head (the object that
+    /// describes the chain), and the time up to which the chain has all writes. In an idle ring,
+    /// that time is later than the end time in the head.
     pub(super) chains: Vec<(Chain, Head, Timestamp)>,
-    /// A token of the ring for which the archive has no readable head.
+    /// A token of the ring for which the archive has no readable chain, if there is such a token.
     unarchived: Option<Token>,
 }
 
 impl Coverage {
-    /// Reads the coverage, and waits for the next uploads if the archive ends before `time`. The
-    /// tokens upload at different moments, so without the wait you would see only some of the
-    /// writes of a recent mistake.
+    /// Reads which periods the archive covers. If the archive ends before `time`, waits for the
+    /// next uploads. Each token uploads at a different moment, so without waiting a search would
+    /// find only some of the recent writes.
     pub(super) async fn reaching(
         job: &KeyJob,
         time: Timestamp,
@@ -49,8 +50,8 @@ impl Coverage {
             OtherArchivers::new(&job.service),
         );
         loop {
-            // Fetch the archivers' reports before the heads, so that the heads include every
-            // segment that the reports mention.
+            // Fetch the sidecars' archive reports before reading the bucket, so that the bucket
+            // already has every upload that the reports mention.
             let mut reports = others.reports(&job.desired, groups(&job.desired)).await;
             if let Some(own) = job.service.archive_report() {
                 reports.entry(job.desired.node.token).or_insert(own);
@@ -81,7 +82,8 @@ impl Coverage {
                 .filter_map(|it| Chain::of_head(job.ring.prefix(), &it.key))
             {
                 let text = bucket.get(&chain.head_key(), MAX_SMALL_OBJECT).await?;
-                // A chain with a damaged head is skipped, so its period is reported as a gap.
+                // Skip a chain whose head object is damaged. The chain's period is then reported as
+                // a gap.
                 let head = text.and_then(|it| Head::read(&chain, &it).ok());
                 chains.extend(head.map(|head| (chain, head, head.until)));
             }
@@ -99,8 +101,8 @@ impl Coverage {
         Ok(Self { chains, unarchived })
     }
 
-    /// Whether the archive covers `time`: in at least one layout of tokens, every token has a chain
-    /// that includes that time.
+    /// Whether the archive has the writes of all tokens at `time`. A rescale changes the set of
+    /// tokens (the *layout*), so it is enough that all tokens of one layout are covered.
     fn covers(&self, time: Timestamp) -> bool {
         let mut groups = BTreeMap::<u64, BTreeMap<Token, bool>>::new();
         for (chain, head, reach) in &self.chains {

@@ -2,8 +2,8 @@
 //! the set of writes that the user wants to undo, selected by period, key pattern and command.
 //!
 //! ```text
-//!  acct:1  ──── other write ──── mistake ────────────▶   its value between the two comes back
-//!  acct:2  ── mistake ─────────────── other write ───▶   it stays as it is
+//!  acct:1  ──── other write ──── mistake ────────────▶   an undo restores the value between the two
+//!  acct:2  ── mistake ─────────────── other write ───▶   an undo leaves the key unchanged
 //! ```
 
 use std::collections::{BTreeSet, HashMap};
@@ -22,14 +22,14 @@ use super::coverage::{MILLISECOND, UPLOAD_WAIT_TIMEOUT};
 use super::job::KeyJob;
 use super::log_scan::scan;
 
-/// Limit on the tracked keys. So many keys use 33 MiB of memory.
+/// Limit on the number of tracked keys. At the limit, they use 33 MiB of memory.
 const KEYS_MAX: usize = 900_000;
 /// Memory limit for the names of the keys that an undo may have to delete.
 const NAMES_MAX: usize = 16 << 20;
 /// Memory overhead of each stored key name, in bytes.
 const NAME_OVERHEAD: usize = 64;
-/// Limit on the recorded flushes. Further flushes add no information, unless they flush another
-/// database.
+/// Limit on the number of recorded `FLUSHDB` and `FLUSHALL` commands. Beyond the limit, a flush is
+/// recorded only if no recorded flush has the same database.
 const FLUSHES_MAX: usize = 256;
 const NEVER: i64 = i64::MIN;
 
@@ -42,26 +42,27 @@ pub(super) struct Damage {
     commands: Vec<String>,
     /// The write history of each tracked key, indexed by a hash of the database and the key.
     keys: HashMap<u64, Trace>,
-    /// The flushes that are part of the mistake, each with its token, time and database. `None`
-    /// means all databases.
+    /// The `FLUSHDB` and `FLUSHALL` commands that are part of the mistake, each with its token,
+    /// time and database. `None` means all databases.
     flushes: Vec<(Token, i64, Option<Database>)>,
-    /// The databases that were flushed after the mistake.
+    /// The databases that were flushed after the mistake. `None` means all databases.
     flushed_later: BTreeSet<Option<Database>>,
     /// The keys that the mistake may have created.
     pub(super) written: Names,
-    /// Set if the archive has a gap, so that other writes to the keys may have been missed.
-    /// Describes the gap.
+    /// A description of a gap in the archive, if there is a gap. Other writes to the tracked keys
+    /// may then have been missed.
     pub(super) doubt: Option<String>,
 }
 
-/// The write history of one key. Times are Unix times in milliseconds.
+/// The write history of one key, which separates the writes to undo (the mistake) from all other
+/// writes. Times are Unix times in milliseconds.
 #[derive(Clone, Copy)]
 struct Trace {
     group: Token,
     database: Database,
     mistakes: u8,
     last_other: i64,
-    /// The first write of the mistake after the last other write.
+    /// The time of the mistake's first write to the key after `last_other`.
     next_mistake: i64,
 }
 
@@ -73,16 +74,17 @@ impl Damage {
         }
     }
 
-    /// Whether the write's command counts as part of the mistake. A flush always counts: a user who
-    /// searches for a `DEL` must find out if a flush removed the keys instead.
+    /// Whether the write's command is among those that the user wants to undo. A flush always
+    /// counts, because a user who searches for a `DEL` must find out if a flush removed the keys
+    /// instead.
     pub(super) fn is_mistake(&self, write: &Write) -> bool {
         let is_named = |name: &String| name.eq_ignore_ascii_case(&write.command);
         write.is_flush || self.commands.is_empty() || self.commands.iter().any(is_named)
     }
 
-    /// Collects the matching keys that were written after `after` and up to `until`. With `undo`,
-    /// only the commands in that list count, and the log is also read up to the present to find
-    /// later writes to those keys.
+    /// Collects the keys that match the request's pattern and were written after `after`, up to
+    /// `until`. If `undo` lists commands, only those commands count. For any undo, also reads the
+    /// archive up to the present, to find later writes to the collected keys.
     pub(super) async fn read(
         job: &KeyJob,
         after: Timestamp,
@@ -133,7 +135,7 @@ impl Damage {
         Ok(damage)
     }
 
-    /// Records a write that is part of the mistake.
+    /// Records a write that is part of the mistake, the set of writes that the user wants to undo.
     pub(super) fn add(&mut self, group: Token, time: Timestamp, write: &Write) {
         let Some(database) = write.database.filter(|_| !write.is_flush) else {
             if self.flushes.len() < FLUSHES_MAX
@@ -171,8 +173,8 @@ impl Damage {
         self.keys.get_mut(&mark)
     }
 
-    /// Reads the log again from the start of the mistake, to find the other writes to the mistake's
-    /// keys.
+    /// Reads the archive again from the start of `mistake`, the period of the writes to undo.
+    /// Records which other writes have changed the same keys.
     pub(super) async fn trace(
         &mut self,
         job: &KeyJob,
@@ -215,9 +217,12 @@ impl Damage {
         Ok(())
     }
 
-    /// Returns the smallest set of restore times such that each key has, at one of these times, its
-    /// value from just before the mistake. Also returns the number of keys for which no such time
-    /// exists, because another write came in the same millisecond.
+    /// Returns the times to which the user must restore in order to undo the mistaken writes, as
+    /// few times as possible. At one of these times, each key has its value from just before the
+    /// mistake.
+    ///
+    /// Also returns the number of keys for which no such time exists, because another write came in
+    /// the same millisecond as the mistake.
     pub(super) fn undo_times(&self) -> (Option<Vec<Timestamp>>, u64) {
         let first_mistake = |trace: &Trace| {
             let is_later = |(group, time, database): &&(Token, i64, Option<Database>)| {
@@ -269,7 +274,8 @@ impl Damage {
             .saturating_add(is_flushed.into())
     }
 
-    /// Whether [`trace`](Self::trace) has found a write to the key that is not part of the mistake.
+    /// Whether [`trace`](Self::trace) has found a write to the key that the user does not want to
+    /// undo.
     pub(super) fn is_overtaken(&self, database: Database, key: &[u8]) -> bool {
         let trace = self.keys.get(&self.mark(database, key));
         covers(&self.flushed_later, database) || trace.is_some_and(|it| it.last_other != NEVER)

@@ -1,5 +1,5 @@
-//! The context of one request from the plugin: which backups it may read, which keys it selects,
-//! and its progress.
+//! Holds the context of one request from the kubectl plugin: which backups the request may read,
+//! which keys it selects, and its progress.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -25,8 +25,8 @@ const MOVES: [&str; 6] = ["RENAME", "RENAMENX", "MOVE", "SMOVE", "LMOVE", "RPOPL
 pub(super) struct KeyJob {
     pub(super) service: Arc<SnapshotService>,
     pub(super) desired: Arc<NodeDesired>,
-    /// The ring's location in the bucket. It comes from the operator, not from the request, so no
-    /// caller can reach another ring's objects.
+    /// The ring's location in the backup bucket. The operator sets this location, and a request
+    /// cannot change it, so no caller can reach another ring's objects.
     pub(super) ring: Place,
     pub(super) upload_interval: Duration,
     store: BackupPlace,

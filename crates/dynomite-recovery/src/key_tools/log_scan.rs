@@ -1,4 +1,5 @@
-//! Reads the writes of a period from all chains, one chain after the other.
+//! Reads the writes of a period from the archive. It reads one *chain*, a gapless run of one
+//! token's writes, after the other.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,8 @@ use super::job::KeyJob;
 use crate::chain_reader::{ChainReader, Start};
 use dynomite_sidecar::job_failure::JobFailure;
 
-/// A larger log entry is not loaded into memory, and is reported as a gap.
+/// Size limit for a log entry. A larger entry is not loaded into memory, and is reported as a gap
+/// in the archive.
 const ENTRY_MAX: usize = 8 << 20;
 
 pub(super) struct Scanned {
@@ -52,7 +54,8 @@ pub(super) async fn scan(
             visit(part.chain.group, time, write);
         });
         match read.await {
-            // One damaged segment must not hide the other chains.
+            // Report a permanent failure, such as a damaged object, as a gap and continue, so that
+            // the rest of the archive is still searched.
             Err(failure) if !failure.retry => gaps.push(ArchiveGap {
                 from: reached,
                 until: part.until,
@@ -72,7 +75,8 @@ pub(super) async fn scan(
     })
 }
 
-/// The part of a chain that lies in the period.
+/// The part of a chain (a gapless run of one token's archived writes) that lies in the scanned
+/// period.
 struct Part<'a> {
     chain: &'a Chain,
     from: Timestamp,
@@ -98,12 +102,13 @@ impl Part<'_> {
         let (mut effects, mut first, mut time) = (Vec::new(), None, None);
         let mut too_large = None::<(Timestamp, Timestamp)>;
         while let Some(piece) = reader.next_piece().await? {
-            // A replay stops at the first timestamp that is later than its target. To match that, a
-            // timestamp that goes backwards counts as the highest timestamp before it.
+            // Never let the time go backwards, so that the search agrees with a point-in-time
+            // restore. A restore stops at the first timestamp that is later than its target time.
             time = time.max(piece.time);
             first = first.or(time);
             tokio::task::coop::consume_budget().await;
-            // Skip repair entries: they only repeat the values that earlier entries have written.
+            // Skip the entries that repair a follower's keys, because they only repeat values that
+            // earlier entries have written.
             let Some(time) = time.filter(|it| *it >= self.from && piece.repairs.unwrap_or(0) == 0)
             else {
                 continue;

@@ -1,8 +1,8 @@
-//! Serves the plugin's `writes` and `restore --keys` at a socket in the pod, so that the bucket's
-//! credentials never leave this process.
+//! Serves the kubectl plugin's commands `writes` and `restore --keys` on a Unix socket in the pod.
+//! The sidecar does this work, so that the backup bucket's credentials never leave the sidecar.
 //!
-//! - [`caller`]: the connection. [`job`]: what one request may read.
-//! - [`coverage`], [`log_scan`]: the archive's chains, and their writes.
+//! - [`caller`] talks to the plugin, and [`job`] defines what one request may read.
+//! - [`coverage`] finds the periods that the archive covers, and [`log_scan`] reads their writes.
 //! - [`search`] lists writes, and [`damage`] collects their keys.
 //! - [`backup`] reads the keys of a backup. [`values`] shows them, and [`recovery`] copies them through [`engine`].
 //!
@@ -41,16 +41,17 @@ use recovery::Recovery;
 /// the node is busy.
 const CALLERS_MAX: usize = 4;
 
-/// How long a caller waits for the previous request, which is enough for a cancelled request to
-/// stop. Also the backoff after a failed `accept`.
+/// How long a new request waits for the previous request to finish. That is long enough for a
+/// cancelled request to stop. This is also the backoff after a failed `accept`.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The lowest memory limit with which the sidecar accepts requests. A request uses up to about 64
-/// MiB, and a backup and the archiver may run at the same time.
+/// The lowest container memory limit with which the sidecar accepts the plugin's requests. A
+/// request uses up to about 64 MiB, and a backup and the upload of the archive may run at the same
+/// time.
 const MEMORY_NEEDED: u64 = 160 << 20;
 
-/// Listens for the plugin's requests. A failure to bind is only logged, because a node can serve
-/// its clients without this socket.
+/// Listens for the kubectl plugin's requests. A failure to bind is only logged, because a node can
+/// serve its clients without this socket.
 pub fn serve(service: &Arc<SnapshotService>, view: watch::Receiver<SidecarView>) {
     match bind(service) {
         Ok(listener) => drop(
@@ -64,7 +65,7 @@ pub fn serve(service: &Arc<SnapshotService>, view: watch::Receiver<SidecarView>)
 
 fn bind(service: &SnapshotService) -> io::Result<UnixListener> {
     let (path, _runtime) = (service.site().keys_socket(), service.worker().enter());
-    // A previous run of the sidecar may have left its socket file behind.
+    // Remove the socket file that a previous run of the sidecar may have left behind.
     let _ = fs::remove_file(&path);
     let listener = UnixListener::bind(&path)?;
     fs::set_permissions(path, Permissions::from_mode(0o600))?;
@@ -91,7 +92,7 @@ async fn accept(
             let mut caller = Caller::new(stream);
             let result = Box::pin(answer(service, desired, &turn, &mut caller)).await;
             let result = result.unwrap_or_else(|why| KeyAnswer::Failed(format!("{why:#}")));
-            // The caller may have disconnected.
+            // Ignore a failure to send, because the caller may have disconnected.
             let _ = caller.send(&result).await;
             drop(permit);
         });

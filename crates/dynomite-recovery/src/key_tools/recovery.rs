@@ -17,14 +17,15 @@ use super::damage::{Damage, Names};
 use super::engine::EngineClient;
 use super::job::{KeyJob, shown};
 
-/// Size limit for a key and its value to be kept in memory, measured as the store has compressed
-/// them.
+/// Size limit for a key and its value to be kept in memory. It applies to their compressed size in
+/// the RDB file.
 const HELD_MAX: usize = 8 << 20;
-/// The engine's default for `max_request_bytes`.
+/// The engine's default for `max_request_bytes`, which limits the size of a `RESTORE` command.
 const REQUEST_MAX: u64 = 64 << 20;
-/// Bytes of a `RESTORE` besides its key and value.
+/// Allowance for the bytes of a `RESTORE` command other than its key and value.
 const FRAMING: u64 = 256;
-/// Limit on the keys in flight, so that clients hardly notice a recovery.
+/// Limit on the keys in flight. It is low, so that restoring keys hardly slows down the ring's
+/// clients.
 const BATCH_KEYS: usize = 256;
 const BATCH_BYTES: usize = 1 << 20;
 const FAILURES_NAMED: usize = 100;
@@ -90,8 +91,9 @@ struct Pass<'a> {
     /// The selected keys of this snapshot that were too large to keep in memory, and whether each
     /// key exists in the ring.
     large: Vec<(DumpedKey, bool)>,
-    /// For an undo: the keys that the mistake wrote and that have not been found in the backup yet.
-    /// Those left at the end were created by the mistake.
+    /// For an undo: the keys that the mistaken writes have changed, and that have not been found in
+    /// the backup yet. A key that is still here at the end was created by those writes, and is
+    /// deleted.
     created: Names,
     tally: RecoveryTally,
 }
@@ -109,8 +111,8 @@ impl KeyVisitor for Pass<'_> {
             && damage.names(self.database, &dumped.key.name)
         {
             self.tally.younger = self.tally.younger.saturating_sub(1);
-            // A key that has expired stays in `created` and is deleted, because without the mistake
-            // it would not exist any more.
+            // Leave an expired key in `created`, so that it is deleted at the end. Without the
+            // mistaken writes, the key would not exist any more.
             if !has_expired(&dumped.key) {
                 self.created
                     .remove(&(self.database, dumped.key.name.clone()));
@@ -263,8 +265,7 @@ impl<'a> Pass<'a> {
         Some(damage.writes_to(self.database, &key.name))
     }
 
-    /// Whether the recovery may overwrite or delete the key. If not, the key is counted as skipped
-    /// in the tally.
+    /// Whether this restore may overwrite or delete the key. If not, counts the key as skipped.
     fn may_change(&mut self, name: &[u8], exists: bool) -> bool {
         let Recovery {
             damage,

@@ -1,4 +1,5 @@
-//! Lists the oldest matching writes of a period, up to a limit, and counts the rest.
+//! Searches the archive for the writes of a period that match a request. It lists the oldest
+//! matches, up to a limit, and counts the rest.
 
 use anyhow::Result;
 use dynomite_api::contract::{LoggedWrite, WriteList, WriteSearch};
@@ -24,8 +25,8 @@ pub(super) async fn list(job: &KeyJob, asked: &WriteSearch) -> Result<WriteList>
             let Some(write) = job.narrow(write).filter(|it| damage.is_mistake(it)) else {
                 return;
             };
-            // Without a filter on commands, every write to the matching keys is part of the
-            // mistake, so there are no other writes to track.
+            // Track keys only if the user filters by command. Without that filter, the user wants
+            // to undo every write to the matching keys, so there are no other writes to preserve.
             if !asked.commands.is_empty() {
                 damage.add(group, time, &write);
             }

@@ -1,4 +1,5 @@
-//! Shows keys with the values that they have in a backup, each as the command that would create it.
+//! Shows the values that keys have in a backup. Each key is shown as the Redis command that would
+//! create it.
 
 use std::fmt::Write as _;
 
@@ -13,8 +14,8 @@ use super::backup::{Backup, KeyVisitor};
 use super::job::{KeyJob, shown, shown_up_to};
 
 const KEYS_SHOWN: usize = 100;
-/// Size limit for a value to be loaded and shown. Its decoded elements use several times as much
-/// memory.
+/// Size limit for a value to be loaded and shown. The limit is low, because a decoded value uses
+/// several times its serialised size.
 const VALUE_MAX: usize = 1 << 20;
 const LINE_MAX: usize = 4 << 10;
 

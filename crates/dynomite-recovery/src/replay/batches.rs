@@ -1,9 +1,11 @@
-//! Groups the entries of a replay into batches, and decides whether rejected commands were repaired.
+//! Groups archived log entries into batches for a replay, and decides whether a command that the
+//! store rejects leaves the data wrong.
 //!
-//! The store reports only a count of rejected commands, so any entry of the batch may have been the
-//! rejected one. A later repair entry, which rewrites the keys of a range of entries, clears this
-//! doubt if its range starts at or before the batch's first entry. If the range starts inside the
-//! batch, a second pass splits the batch there:
+//! The store reports only how many commands it has rejected, so any entry of a batch may be the
+//! rejected one. A rejection is harmless if a later *repair entry* covers it. A repair entry
+//! rewrites all keys that a range of earlier entries has written. If that range starts at or before
+//! the batch's first entry, the whole batch is covered. If the range starts inside the batch, the
+//! replay runs a second time, and splits the batch there:
 //!
 //! ```text
 //!   first pass    | 1 2 3 4 | R     R repairs 3 and 4, but 1 or 2 may have been rejected
@@ -23,12 +25,12 @@ use crate::chain_reader::ChainReader;
 use dynomite_sidecar::job_failure::JobFailure;
 use dynomite_sidecar::store::redis::backup::feed::Part;
 
-/// Large enough that the store takes much longer to execute a batch than to answer the check that
-/// follows the batch.
+/// Target size of a batch. After each batch, the replay asks the store whether it has rejected a
+/// command. With batches of this size, that query adds little time.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// The longest span of log time in one batch, and thus the precision with which the time of a
-/// rejected write is reported.
+/// The longest time between the timestamps of two entries in one batch. The time of a rejected
+/// write is reported with this precision.
 const BATCH_WINDOW: SignedDuration = SignedDuration::from_secs(10);
 
 /// The range of log entries in a batch.
@@ -38,19 +40,21 @@ pub(super) struct Span {
     last: u64,
     /// The timestamp of the first entry.
     pub(super) time: Timestamp,
-    /// If the first entry is a repair entry: the first entry that it covers.
+    /// Set if the first entry is a repair entry, which rewrites the keys of a range of earlier
+    /// entries. The value is the number of the first entry in that range.
     repairs_from: Option<u64>,
 }
 
 pub(super) struct Batches<'a> {
     reader: ChainReader,
     scratch: Release,
-    /// The number of the first covered entry of each repair that was seen, in this pass or an
-    /// earlier pass.
+    /// For each repair entry seen so far, the number of the first entry that it covers. The set is
+    /// kept when the replay runs a second time.
     repair_starts: &'a mut BTreeSet<u64>,
-    /// The latest piece from the reader, if it was kept back to start the next batch.
+    /// The latest piece of a log entry from the reader, if that piece did not fit into the current
+    /// batch and will start the next batch.
     held: Option<Piece>,
-    /// The unfinished batch, if the previous part ended in the middle of an entry.
+    /// The unfinished batch, if the previous call of `next` stopped in the middle of a log entry.
     open: Option<Span>,
     anchor: Anchor,
     buffers: BufferPool,
@@ -73,8 +77,9 @@ impl<'a> Batches<'a> {
         }
     }
 
-    /// Returns the next part of a batch, and the batch's range of entries so far. A batch has
-    /// several parts only if it contains a large entry.
+    /// Returns the next commands to send to the store, and the range of log entries in their batch
+    /// so far. One call usually returns a whole batch. Only a batch with a large entry needs
+    /// several calls.
     pub(super) async fn next(&mut self) -> Result<Option<(Span, Part)>, JobFailure> {
         let (mut span, mut commands) = (self.open.take(), self.buffers.take(0));
         let mut is_in_entry = span.is_some();
@@ -135,8 +140,8 @@ impl<'a> Batches<'a> {
         }
     }
 
-    /// Returns the release of the store that wrote the latest entry. Fails if the scratch store is
-    /// older, because it might misinterpret the commands.
+    /// Returns the release of the store that wrote the latest log entry. Fails if the store that
+    /// replays the log has an older release, because that store might misinterpret the commands.
     fn writer(&self) -> Result<Release, JobFailure> {
         let (scratch, writer) = (self.scratch, self.reader.release().unwrap_or(self.scratch));
         if scratch == writer || scratch.can_follow(writer) {
@@ -152,7 +157,8 @@ impl<'a> Batches<'a> {
 #[derive(Default)]
 pub(super) struct Rejections {
     count: u64,
-    /// The first batch with a rejected command that no repair entry has covered.
+    /// The first batch with a rejected command whose keys no later repair entry has rewritten.
+    /// While this is set, the replayed data may be wrong.
     pub(super) doubt: Option<Span>,
 }
 
@@ -168,8 +174,9 @@ impl Rejections {
 }
 
 impl Span {
-    /// Whether the range of a repair starts inside this batch. A second pass that splits the batch
-    /// there can then decide whether the rejected write was repaired.
+    /// Whether a repair entry, which rewrites the keys of earlier entries, covers only the later
+    /// part of this batch. A second replay can then split the batch there, and find out whether the
+    /// rejected write was repaired.
     pub(super) fn is_split_by(self, repair_starts: &BTreeSet<u64>) -> bool {
         repair_starts.range(..=self.last).next_back() > Some(&self.first)
     }

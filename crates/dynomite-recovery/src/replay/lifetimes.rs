@@ -11,7 +11,8 @@ pub(super) fn are_relative(writer: Release) -> bool {
     writer.is_at_least(Vendor::Redis, (6, 2)) && !writer.is_at_least(Vendor::Redis, (7, 0))
 }
 
-/// Appends a `PEXPIREAT` with the absolute expiry time after each command that sets a relative TTL.
+/// Rewrites a stream of commands: after each command that sets a relative TTL, it adds a
+/// `PEXPIREAT` with the absolute expiry time.
 #[derive(Default)]
 pub(super) struct Anchor {
     parser: RequestParser,
@@ -19,7 +20,8 @@ pub(super) struct Anchor {
 }
 
 impl Anchor {
-    /// Copies the next bytes of an entry that was written at `time`.
+    /// Copies `effects`, the next bytes of a log entry, to `out`, and adds the `PEXPIREAT`
+    /// commands. TTLs count from `time`, the entry's timestamp.
     pub(super) fn write(
         &mut self,
         effects: &[u8],
@@ -57,6 +59,6 @@ fn lifetime(effect: &Request) -> Option<i64> {
     } else {
         return None;
     };
-    // For `RESTORE`, a TTL of 0 means no expiry.
+    // Ignore a TTL of 0, because for `RESTORE` it means no expiry.
     Some(effect.number(at)?.saturating_mul(unit)).filter(|millis| *millis > 0)
 }

@@ -2,12 +2,13 @@
 //! snapshot (the base).
 //!
 //! ```text
-//!  base ─stage─▶ volume ─┐
-//!  segments ─▶ batches ──┴─▶ feed ══▶ scratch store ─▶ snapshot ─▶ bucket
+//!  base ──download──▶ volume ─┐
+//!  archived log ─▶ batches ───┴─▶ replication stream ══▶ scratch store ─▶ snapshot ─▶ bucket
 //! ```
 //!
-//! The scratch store is a replica throughout. A primary would expire keys by today's clock, before
-//! the replay reaches the writes that extended their TTLs.
+//! The *scratch store* is a temporary store outside the ring, and runs as a replica throughout. A
+//! primary would expire keys by today's clock, before the replay reaches the writes that extended
+//! their TTLs.
 
 mod batches;
 mod lifetimes;
@@ -127,8 +128,8 @@ impl<'a> Replay<'a> {
                 self.snapshots.report_snapshot(Some(report.clone()));
                 changed_at = Instant::now();
             }
-            // The sum can also decrease, because the gate's byte counter restarts at 0 for each
-            // copy.
+            // Update `before` even without progress, because the sum can decrease: the count of
+            // bytes sent to the store restarts at 0 for each full sync.
             before = now;
         }
         let minutes = STALL_TIMEOUT.as_secs() / 60;
@@ -147,8 +148,8 @@ impl<'a> Replay<'a> {
         let key_id = order.encryption_key.as_deref();
         let key = key_id.map(|id| self.snapshots.key(id)).transpose()?;
         let reader = self.reader(&base).await?;
-        // Stage all databases of the base under the numbers that they have in the store, because
-        // the log uses those numbers too.
+        // Prepare all databases of the base snapshot under the store's own database numbers, not
+        // the clients' numbers, because the archived log uses the store's numbers.
         let staging = RestoreOrder {
             databases: Some(RestoredDatabases::All),
             ..self.scratch.staging_order(
@@ -182,14 +183,14 @@ impl<'a> Replay<'a> {
         } else {
             DatabaseShare::Zero
         };
-        // No filter by token is needed: the base has no keys of other tokens, and the engine's
-        // internal databases hold no user keys.
+        // Do not filter the keys by token. The base snapshot has no keys of other tokens, and the
+        // engine's internal databases hold no user keys.
         let range = (Placement::default(), Ownership::everything());
         let outcome = upload
             .run(Some(&mut HiddenKeyRemover::new(Some(range), true, share)))
             .await;
-        // If the store has restarted meanwhile, the snapshot is empty. The check of the replication
-        // link detects that.
+        // Check the replication link after the upload, to detect a restart of the store. A store
+        // that has restarted meanwhile would have produced an empty snapshot.
         let outcome = replica.check_link().await.and(outcome);
         if outcome.is_err() {
             upload.remove().await;
@@ -197,7 +198,8 @@ impl<'a> Replay<'a> {
         outcome
     }
 
-    /// Loads the base into a fresh scratch store, and replays the log up to the requested time.
+    /// Loads the base snapshot into a fresh temporary store, and replays the archived log up to the
+    /// requested time.
     async fn replay(
         &self,
         base: &Snapshot,
@@ -210,7 +212,9 @@ impl<'a> Replay<'a> {
             let batches = Batches::new(reader, replica.release().await?, &mut repair_starts);
             match self.feed(&mut replica, batches).await? {
                 None => return Ok(replica),
-                // The second pass knows all repairs in advance, so a third pass is never needed.
+                // Replay again with smaller batches, to find out whether a later log entry has
+                // repaired the rejected write. The second replay knows all repair entries in
+                // advance, so a third is never needed.
                 Some(doubt) if doubt.is_split_by(&repair_starts) => {
                     tracing::info!(
                         "replaying the log again to see whether its repairs cover all rejected writes"
@@ -222,8 +226,9 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Sends all batches to the store. Returns the first batch with a rejected command that no
-    /// repair is known to cover.
+    /// Sends all batches of log entries to the store. Returns the first batch in which the store
+    /// has rejected a command, unless a later repair entry is known to have rewritten that batch's
+    /// keys.
     async fn feed(
         &self,
         replica: &mut Replica<'_>,
@@ -236,7 +241,7 @@ impl<'a> Replay<'a> {
                 .fetch_add(part.commands.len() as u64, Ordering::Relaxed);
             let ends_batch = part.ends_batch;
             replica.send(part).await?;
-            // The store works while the next part is read.
+            // Read the next part before waiting for the store, so that both happen in parallel.
             next = batches.next().await?;
             if ends_batch {
                 rejections.note(span, replica.rejected_commands().await?);

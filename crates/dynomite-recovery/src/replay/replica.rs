@@ -1,4 +1,5 @@
-//! The scratch store during a replay, which runs as a replica and is fed the archived writes.
+//! Controls the scratch store, a temporary store outside the ring, during a replay. The store runs
+//! as a replica, and receives the archived writes as its replication stream.
 
 use std::path::Path;
 use std::time::Duration;
@@ -17,19 +18,20 @@ use dynomite_sidecar::store::redis::backup::feed::{Feed, LinkLost, Part};
 use dynomite_sidecar::store::redis::backup::state_before;
 use dynomite_sidecar::store::redis::modules::check_types;
 
-/// Raises the store's limits for a replay. The ring has accepted every value in the log, so the
-/// scratch store must accept it too. A slow bucket must not cause a replication timeout.
+/// The store's settings for a replay. The size limits are raised, because the store must accept
+/// every value that the ring has accepted. The replication timeout is raised, because reading from
+/// the bucket may be slow.
 const SETTINGS: [(&str, &str); 4] = [
     (BULK_LIMIT, "1024gb"),
     (QUERY_LIMIT, "1024gb"),
     ("repl-timeout", "1000000"),
-    // No replica does a partial resync from this store, so keep its backlog small. Otherwise it
-    // would grow with the log.
+    // Keep the replication backlog small, because no replica does a partial resync from this store.
+    // Otherwise the backlog would grow with the replayed log.
     ("repl-backlog-size", "1mb"),
 ];
 
-/// How long to wait for the launcher to report the store's exit. The store's connections close
-/// before that report arrives.
+/// How long to wait, after the store's connection has closed, for the report that the store has
+/// exited. That report arrives later, from the launcher (the store's parent process).
 const EXIT_REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) struct Replica<'a> {
@@ -38,8 +40,8 @@ pub(super) struct Replica<'a> {
 }
 
 impl<'a> Replica<'a> {
-    /// Starts an empty store, and waits until it has loaded the base snapshot from the staged
-    /// `file`.
+    /// Starts an empty store, and waits until the store has loaded the base snapshot from the
+    /// downloaded `file`.
     pub(super) async fn load(
         scratch: &'a Scratch,
         base: &Snapshot,
@@ -62,8 +64,10 @@ impl<'a> Replica<'a> {
     }
 
     /// Checks that the store still uses its original replication connection, and so has not
-    /// restarted. Also selects database 0, in which every log entry begins: the base snapshot may
-    /// have selected another database for the replication stream.
+    /// restarted.
+    ///
+    /// The check sends `SELECT 0`, which is also needed before the replay. Every log entry assumes
+    /// database 0, but the base snapshot may have selected another database for the replication stream.
     pub(super) async fn check_link(&mut self) -> Result<(), JobFailure> {
         let commands = write::strings_reply(["SELECT", "0"]);
         self.send(Part {
@@ -97,7 +101,8 @@ impl<'a> Replica<'a> {
         ended.unwrap_or_else(|_| JobFailure::retryable("StreamBroke", message))
     }
 
-    /// Waits for the last batch, and returns how many commands the store has rejected since its start.
+    /// Waits until the store has executed all commands sent so far. Returns how many commands the
+    /// store has rejected since it started.
     pub(super) async fn rejected_commands(&mut self) -> Result<u64, JobFailure> {
         self.executed().await?;
         let text = self.info("stats").await?;
@@ -111,8 +116,8 @@ impl<'a> Replica<'a> {
             .ok_or_else(unsupported)
     }
 
-    /// Returns the store's statistics for the manifest. Waits for lazy freeing first, because
-    /// flushed keys count as used memory until they are freed.
+    /// Returns the store's statistics for the backup manifest. Waits for lazy freeing first,
+    /// because flushed keys count as used memory until they are freed.
     pub(super) async fn state(&self) -> Result<StoreBefore, JobFailure> {
         while Info::parse(&self.info("memory").await?).number("lazyfree_pending_objects") > 0 {
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -1,4 +1,5 @@
-//! Backs up databases 1 to 15 from a real store, and restores them into rings of any size.
+//! Tests that databases 1 to 15 of a real store are backed up, and can be restored into rings of
+//! any size.
 
 use std::path::Path;
 
@@ -12,10 +13,11 @@ use super::bench::{self, Bench, range};
 use super::entry;
 use super::scratch_load::ScratchPod;
 
-/// A store's database, a key and its value.
+/// A test key: its database number in the store, its name and its value.
 type Key = (u32, &'static str, &'static str);
 
-/// The keys of clients in databases 1, 2 and 3.
+/// The keys that clients have written to their databases 1, 2 and 3. The store keeps the clients'
+/// databases 1 and 2 under the numbers 16 and 17.
 const LIVE: [Key; 4] = [
     (3, "job", "live"),
     (16, "page", "live"),
@@ -28,13 +30,14 @@ async fn snapshot(bench: &Bench, keys: &[Key], is_first_group: bool) -> Snapshot
     for (database, key, value) in keys {
         bench.ask(&format!("SELECT {database}\r\nSET {key} {value}"));
     }
-    // The bench has only one token, so different attempt numbers give the objects of the two
-    // simulated groups different names.
+    // Simulate the snapshots of two tokens, although the test bench has only one token. Different
+    // attempt numbers give the two snapshots different object names.
     bench.order_with_databases(is_first_group.into(), is_first_group);
     entry(bench.ended().await)
 }
 
-/// Stages the ordered restore, and checks that a store finds exactly these keys in the staged file.
+/// Makes the sidecar prepare the RDB file for a restore, and checks that a store finds exactly
+/// `keys` in that file.
 async fn assert_restores(bench: &Bench, server: &Path, order: &mut RestoreOrder, keys: &[Key]) {
     order.attempt += 1;
     bench.order_restore(order.clone());
@@ -66,7 +69,8 @@ async fn a_ring_without_keys_in_database_0_is_verified_and_restored_into_any_siz
         let beside = [(1, POSITION_KEY, "engine"), (1, "stray", "old")];
         let entry = snapshot(&bench, &[&LIVE[..], &beside].concat(), true).await;
         assert!(entry.keys.keys().eq(&[1, 2, 3]), "{:?}", entry.keys);
-        // A scratch store has the 16 databases of a plain server.
+        // The backup must load into a verification store, which has only the 16 databases of a
+        // plain Redis server.
         let pod = ScratchPod::with_store(server.clone(), |_| true).await;
         let loaded = pod.load(&bench, "uid", &bench::part(&entry)).await;
         assert_eq!(loaded, BucketAnswer::Loaded { keys: 5 }, "{server:?}");
@@ -85,7 +89,7 @@ async fn a_ring_without_keys_in_database_0_is_verified_and_restored_into_any_siz
             order.databases = Some(databases);
             assert_restores(&bench, &server, &mut order, keys).await;
         }
-        // Restore the same object as an imported file, without a manifest entry.
+        // Restore the same object as an imported RDB file, which has no entry in a backup manifest.
         (order.parts[0].entry, order.databases) = (None, Some(All));
         assert_restores(&bench, &server, &mut order, &all).await;
     }

@@ -1,5 +1,5 @@
-//! A backup with search indexes is restored only into a ring in which the indexes keep their
-//! meaning.
+//! Tests that a backup with search indexes is restored only into a ring in which the indexes keep
+//! their meaning.
 
 use dynomite_api::contract::{RestoreOrder, RestoreState, RestoredDatabases};
 use dynomite_rig::{TestModule, stores};

@@ -59,7 +59,8 @@ async fn put(bench: &Bench, key: &str, content: impl Into<bytes::Bytes>) {
     bucket.put(key, content.into()).await.expect("is stored");
 }
 
-/// Stores a chain with one segment for each entry, and returns the segments' keys.
+/// Uploads an archive of one token's writes, with a separate object (a segment) for each of the
+/// `entries`. Returns the object keys.
 async fn archive(bench: &Bench, group: Token, from: u32, entries: &[(u32, &str)]) -> Vec<String> {
     let place = Place::new("team", "default", "ring", "cluster").expect("a place");
     let chain = Chain {
@@ -204,7 +205,8 @@ async fn writes_of_all_chains_are_listed_in_time_order_with_the_gaps() {
     assert_eq!((damaged.total, gaps(&damaged)[0]), (3, (at(15), at(90))));
 }
 
-/// Stores the bench's data as a point-in-time backup, and returns the object key of its snapshot.
+/// Uploads the test store's data as a point-in-time backup, and returns the object key of the
+/// snapshot.
 async fn back_up(bench: &mut Bench) -> String {
     bench.order(|it| (it.compress, it.encryption_key) = (true, Some("2026".into())));
     let SnapshotState::Done { entry } = bench.ended().await else {
@@ -224,8 +226,8 @@ async fn back_up(bench: &mut Bench) -> String {
 }
 
 fn engine(bench: &Bench, server: &Path) -> Store {
-    // The store lacks the engine's command. A renamed `WATCH` imitates it: it also takes one
-    // argument, and replies OK.
+    // Imitate the engine's command `dyno_config:conn_consistency` with a renamed `WATCH`, which
+    // also takes one argument and replies OK.
     let store = Store::start(
         server,
         &["--rename-command", "WATCH", "dyno_config:conn_consistency"],
@@ -313,7 +315,7 @@ async fn a_recovery_changes_only_the_keys_that_were_asked_for() {
             .collect::<Vec<_>>()
     };
 
-    // This caller disconnects without confirming the recovery.
+    // This caller disconnects without confirming the restore, so no key may change.
     drop(Session::open(&bench, &recovery("u*", true, None)).await);
     assert_refused(&bench, &recovery("u*", true, Some(70)), "are unknown").await;
     assert_eq!(values(), ["", "bad", "", "new"]);

@@ -1,4 +1,5 @@
-//! Backups of a real Kvrocks: taken, verified, restored and rolled back.
+//! Tests that backups of a real Kvrocks can be taken, verified and restored, and that a restore can
+//! be rolled back.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
@@ -16,7 +17,7 @@ use dynomite_sidecar::volume::bytes_below;
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../dynomite-snapshot/fixtures");
 
-/// The keys of `every-type.kvrocks`, each with a command that reads it.
+/// For each key in the fixture `every-type.kvrocks`, a command that reads the key.
 const READS: [&str; 13] = [
     "GET string",
     "PEXPIRETIME expiring",
@@ -37,7 +38,7 @@ fn fixture_file(name: &str) -> Vec<u8> {
     std::fs::read(Path::new(FIXTURES).join(name)).unwrap()
 }
 
-/// The steps that the tests of Kvrocks add to the sidecar's test bench.
+/// Helper methods for the Kvrocks tests, added to the sidecar's test fixture `Bench`.
 trait KvrocksBench {
     fn fill_every_type(&self);
     fn values(&self) -> [String; 13];
@@ -89,7 +90,8 @@ async fn a_backup_has_the_latest_write_and_is_verified_restored_and_rolled_back(
     };
     let mut source = Bench::with_kvrocks(&server).await;
     source.fill_every_type();
-    // With more than twenty files, a replica fetches over several connections.
+    // Create many SST files, because a Kvrocks replica fetches over several connections only if
+    // there are more than twenty files.
     for table in 0..20 {
         source.ask(&format!("SET string {table}\r\nFLUSHMEMTABLE"));
     }
@@ -118,7 +120,7 @@ async fn a_backup_has_the_latest_write_and_is_verified_restored_and_rolled_back(
     let answer = pod.load(&source, "uid", &bench::part(&longer)).await;
     assert_eq!(refusal(&answer), ("KeysDiffer", false));
 
-    // The target's SST files have the same names as the backup's SST files.
+    // Give the target its own SST files, which have the same names as the SST files in the backup.
     let mut target = Bench::with_kvrocks(&server).await;
     target.ask("SET string own\r\nFLUSHMEMTABLE\r\nSET unflushed own");
     let order = RestoreOrder {
@@ -126,8 +128,8 @@ async fn a_backup_has_the_latest_write_and_is_verified_restored_and_rolled_back(
         ..bench::staging("r", source.server.place(), &entry)
     };
     target.stage(order.clone()).await;
-    // A restarted sidecar has no bucket credentials, so this succeeds only if it reuses the staged
-    // files.
+    // Check that a restarted sidecar reuses the files that it has already downloaded. It has no
+    // bucket credentials, so it cannot download them again.
     target.restart();
     target.stage(order).await;
     target
@@ -201,7 +203,8 @@ async fn a_cancelled_or_refused_job_leaves_no_files() {
     })
     .await;
     bench.nothing_is_left().await;
-    // The sidecar is killed while its store saves.
+    // Simulate a sidecar that is killed while its store saves a checkpoint. The restarted sidecar
+    // must remove that checkpoint.
     bench.ask("BGSAVE");
     until("it has a checkpoint", || bench.checkpoint_bytes() > 0).await;
     bench.restart();
@@ -216,8 +219,8 @@ async fn a_cancelled_or_refused_job_leaves_no_files() {
     let object = bench.server.inside().objects[&bench::key_of(&good.object)].to_vec();
     let mut flipped = object.clone();
     flipped[600] ^= 1;
-    // These bytes have the same sum as the zeros that they replace, so the tar header's checksum
-    // stays valid.
+    // Put a path that leaves the directory into the tar header. The new bytes have the same sum as
+    // the `0` digits that they replace, so the header's checksum stays valid.
     let mut escaping = object.clone();
     escaping[..4].copy_from_slice(b"../5");
     let mut huge = good.clone();
@@ -246,8 +249,9 @@ async fn a_cancelled_or_refused_job_leaves_no_files() {
     }
 }
 
-/// The backup's digests are valid, as if the file had been corrupted on the source's volume. The
-/// test is slow, because Kvrocks waits ten seconds after each failed load.
+/// Tests that verification fails if Kvrocks cannot open the backup's files although their checksums
+/// are valid. That happens if a file was already corrupt on the source's volume. The test is slow,
+/// because Kvrocks waits ten seconds after each failed load.
 #[tokio::test]
 async fn files_that_the_store_cannot_open_fail_the_verification_in_long_runs() {
     let Some(server) = test_tier::only_long().and_then(|()| stores::kvrocks()) else {

@@ -1,5 +1,5 @@
-//! Tests every pair of store releases: either the data arrives intact from one store in the other,
-//! or the pair is rejected.
+//! Tests copying data between every pair of store releases. Either the data must arrive intact, or
+//! the pair of releases must be rejected.
 
 use std::path::Path;
 use std::sync::atomic::AtomicU64;
@@ -19,8 +19,8 @@ use super::scratch_load::ScratchPod;
 use dynomite_sidecar::copy_stream::{FileSource, Gate};
 use dynomite_sidecar::store::redis::relay;
 
-/// Pairs of a write that not every release supports, and the read that shows its value. `|`
-/// separates arguments.
+/// The test data: each pair is a write, and the read that shows the written value. Not every
+/// release supports every write. `|` separates arguments.
 const FEATURES: &[(&str, &str)] = &[
     ("SET|text|value|PXAT|4102444800000", "GET|text"),
     ("RPUSH|list|a|1", "LRANGE|list|0|-1"),
@@ -46,7 +46,7 @@ const FEATURES: &[(&str, &str)] = &[
     ),
 ];
 
-/// Settings with which a replica would ask for a second connection.
+/// Settings that make a replica request a second connection for its full sync.
 const SECOND_CHANNEL: [&str; 2] = [
     "CONFIG|SET|dual-channel-replication-enabled|yes",
     "CONFIG|SET|repl-rdb-channel|yes",
@@ -64,11 +64,11 @@ fn release(store: &Store) -> Release {
         .expect("it names its release")
 }
 
-/// A store with data, and its backup.
+/// The store from which a test copies data, and a backup of that store.
 struct Origin {
     bench: Bench,
     backup: Snapshot,
-    /// Reads, with the answers that every copy must give.
+    /// Read commands, each with the reply that every copy of the data must give.
     answers: Vec<(&'static str, Value)>,
 }
 
@@ -100,7 +100,8 @@ impl Origin {
             .any(|(read, _)| read.starts_with(command))
     }
 
-    /// Makes an empty store replicate from `port`, and compares that store with the origin.
+    /// Makes an empty store replicate from `port`, and checks that it then gives the same replies
+    /// as the original store.
     fn assert_arrives(&self, server: &Path, port: u16, way: &str) {
         let target = Store::start(server, &[]);
         let mut store = target.try_connect().expect("it answers");
@@ -130,7 +131,8 @@ impl Origin {
         self.assert_arrives(server, port, "copy");
     }
 
-    /// A refresh is a restore into another ring, so its data also passes through the key filter.
+    /// Checks a restore, and also a refresh. A refresh is a restore into another ring, which
+    /// filters the keys by token.
     async fn assert_restore_and_refresh(&self, server: &Path) {
         let own = fixture::desired().node.token;
         let all = TokenRange {
@@ -204,8 +206,8 @@ async fn every_pair_of_stores_carries_the_data_or_is_refused() {
     }
 }
 
-/// The large value takes a minute for each store, so only the long test tier raises the store's
-/// limit and tests that the value is kept.
+/// Tests that a value over 512 MB is refused with the store's default limit, and kept if that limit
+/// is raised. The second case takes a minute for each store, so it runs only in the long test tier.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_value_over_512_megabytes_is_refused_or_kept_as_the_store_does() {
     let huge = ("SETRANGE|huge|540000000|end", "GETRANGE|huge|540000000|-1");

@@ -1,4 +1,5 @@
-//! Backups of real stores, read back by the tools of this crate. They use the sidecar's test bench.
+//! Tests that the tools of this crate can read backups of real stores. The tests use the sidecar's
+//! test fixture `Bench`.
 
 mod databases;
 mod indexes;

@@ -1,4 +1,5 @@
-//! Replays hand-made segments into real scratch stores. All their timestamps are in the past.
+//! Tests point-in-time recovery, by replaying hand-made archives into real stores. All timestamps
+//! in these archives are in the past.
 
 use std::path::{Path, PathBuf};
 
@@ -23,7 +24,8 @@ use super::scratch_load::{ScratchPod, refusal};
 use super::{TEST_TIMEOUT, entry};
 use crate::chain_reader::{ChainReader, Start};
 
-/// Entry `n` has the timestamp `PAST + n`. The base snapshot includes entry 1.
+/// The start time of the test archives, in Unix milliseconds. Log entry `n` has the timestamp `PAST
+/// + n`, and the base snapshot includes entry 1.
 const PAST: u64 = 1_700_000_000_000;
 const FUTURE: u64 = 4_102_444_800_000;
 
@@ -38,7 +40,8 @@ fn stamp_of(number: u64) -> Stamp {
     }
 }
 
-/// Commands are separated by `; `, and `~` is a space within an argument.
+/// Encodes `text` as the commands of one log entry. Commands are separated by `; `, and `~` is a
+/// space within an argument.
 fn effects(text: &str) -> Bytes {
     let commands = text.split_terminator("; ");
     let commands =
@@ -54,8 +57,8 @@ struct Archive {
     chain: Chain,
     head: Head,
     release: Release,
-    /// Whether the token is the ring's first group. In these tests, that also turns on compression
-    /// and encryption.
+    /// Whether the token is the ring's first token, which holds databases 1 to 15. In these tests,
+    /// the flag also turns on compression and encryption.
     is_first_group: bool,
     attempt: u32,
 }
@@ -98,7 +101,8 @@ impl Archive {
         }
     }
 
-    /// Uploads a segment, and returns its key. An entry `2|...` repairs the two entries before it.
+    /// Uploads the log entries as one archive object, and returns the object's key. An entry
+    /// `2|...` is a repair entry, which rewrites the keys of the two entries before it.
     fn append(&mut self, texts: &[&str]) -> String {
         let mut entries = Vec::new();
         for text in texts {
@@ -156,7 +160,7 @@ impl Archive {
             .await
     }
 
-    /// The snapshot with the entries up to `number`.
+    /// Replays the log entries up to `number`, and returns the resulting snapshot.
     async fn replay(&mut self, number: u64) -> Snapshot {
         let order = self.order(number);
         let answer = self.ask(&order).await;
@@ -253,13 +257,14 @@ async fn every_store_gives_the_data_of_the_chosen_time() {
         }
         let stale = archive.head;
         archive.append(&[&early, "INCR base"]);
-        // A second uploader has read a stale head.
+        // Simulate a second uploader that has read an outdated end of the archive, and so uploads
+        // the same entries again.
         archive.head = stale;
         archive.append(&[&early, "INCR base", "INCR base", &late]);
         archive.append(&["FLUSHALL ASYNC", "SET private x", "LPUSH private x", ""]);
 
-        // Use the first result as the next base, so that the base contains expired keys and fields,
-        // and the clients' databases.
+        // Use the result of a first replay as the base snapshot of the next replay, so that the
+        // base contains expired keys, expired hash fields, and several databases.
         archive.base = archive.replay(2).await;
         assert_eq!(archive.base.counts().expiring, 3, "{release}");
         assert!(archive.base.log.is_none() && archive.base.memory_bytes > Some(0));
@@ -276,7 +281,8 @@ async fn a_rejected_write_passes_only_if_a_repair_covers_it() {
         return;
     };
     let mut archive = Archive::start(&server, false).await;
-    // This entry spans several batches, and its segment is too large to be prefetched.
+    // Make one entry so large that it is sent to the store in several parts, and that its archive
+    // object is not prefetched.
     let large = format!("FLUSHALL; SET large {}", "x".repeat(3 << 20));
     archive.append(&[&large, "SET private x", "INCR private", "INCR n"]);
     archive.append(&[
@@ -347,7 +353,8 @@ async fn a_dropped_link_fails_the_replay_and_a_dropped_request_does_not_end_it()
         return;
     };
     let mut archive = Archive::start(&server, false).await;
-    // A store never confirms an open transaction, so the replay waits there.
+    // Make the replay hang with an unfinished `MULTI`, because a store never acknowledges an open
+    // transaction.
     archive.append(&["INCR n", "MULTI", ""]);
     let order = archive.order(3);
     let snapshots = &archive.pod.snapshots;

@@ -1,4 +1,5 @@
-//! Loads backups of a real store into a scratch store, and compares them with their manifests.
+//! Tests the verification of backups, which loads a backup into a temporary store and compares the
+//! data with the backup's manifest.
 
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -23,7 +24,8 @@ use dynomite_sidecar::site::Site;
 use dynomite_sidecar::snapshot::SnapshotService;
 use dynomite_sidecar::tunnel::Tunnel;
 
-/// A launcher of a real store. It runs while a sidecar is connected.
+/// A fake launcher, which starts and stops a real store at the sidecar's command. It runs while a
+/// sidecar is connected.
 fn launcher(listener: &UnixListener, server: &Path, site: &Site) {
     while let Ok((mut stream, _)) = listener.accept() {
         let _ = stream.set_read_timeout(Some(Duration::from_millis(10)));
@@ -73,7 +75,8 @@ fn launcher(listener: &UnixListener, server: &Path, site: &Site) {
     }
 }
 
-/// The sidecar's side of a pod with a scratch store.
+/// The sidecar of a verification pod, which loads backups into a temporary store (the scratch
+/// store).
 pub(super) struct ScratchPod {
     pub(super) snapshots: Arc<SnapshotService>,
     _directory: tempfile::TempDir,
@@ -85,7 +88,7 @@ impl ScratchPod {
         Self::with_launcher(|_| true).await
     }
 
-    /// A pod that starts its launcher once `may_begin` is true.
+    /// Creates a pod whose store container starts only once `may_begin` returns true.
     async fn with_launcher(may_begin: fn(&Site) -> bool) -> Option<Self> {
         Some(Self::with_store(stores::first()?, may_begin).await)
     }
@@ -164,7 +167,8 @@ async fn a_store_loads_what_was_stored_and_what_was_changed_is_found() {
     let (Some(mut bench), Some(pod)) = (Bench::start().await, ScratchPod::start().await) else {
         return;
     };
-    // This key may be in the backup, and has expired by the time it is loaded.
+    // Add a key with a short TTL. The key may be in the backup, and has expired by the time the
+    // backup is loaded.
     bench.ask("SET soon x PX 1500");
     bench.ask(
         "EVAL \"for i=1,90 do redis.call('HSET','h:'..i%9,i,i) redis.call('ZADD','z',i,i) end\" 0",
@@ -187,7 +191,7 @@ async fn a_store_loads_what_was_stored_and_what_was_changed_is_found() {
     assert!(keys >= KEYS + 10, "{keys}");
     let loaded = BucketAnswer::Loaded { keys };
     assert_eq!(pod.load(&bench, "uid", &part).await, loaded);
-    // A repeated request gets the cached answer and loads nothing.
+    // Delete the object, to show that a repeated request gets the cached result and loads nothing.
     let object = bench
         .server
         .inside()
@@ -214,7 +218,7 @@ async fn a_store_loads_what_was_stored_and_what_was_changed_is_found() {
     let bad = put(&bench, "flipped", &flipped);
     let answer = pod.load(&bench, "uid", &bad).await;
     assert_eq!(refusal(&answer), ("Damaged", false));
-    // A manifest that claims more keys than the file has.
+    // Verification must fail if the backup's manifest claims more keys than the file has.
     let mut lying = put(&bench, "lying", &object);
     let said = lying.entry.as_mut().expect("it has one");
     said["keys"]["0"]["keys"]["string"] = (KEYS + 7).into();
@@ -250,7 +254,8 @@ async fn missing_inputs_are_requested_and_a_ring_node_refuses_a_load() {
     assert_eq!(pod.load(&bench, "uid", &part).await, loaded);
 }
 
-/// While a pod starts, its sidecar may get a request before the store's container is running.
+/// Tests that a request succeeds if it arrives before the store's container is running, as can
+/// happen while a pod starts.
 #[tokio::test]
 async fn a_store_is_started_when_its_late_launcher_connects() {
     let late = |site: &Site| site.staged("scratch").is_file();

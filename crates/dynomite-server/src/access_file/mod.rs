@@ -1,4 +1,5 @@
-//! `access.json`: reading it, checking all of it, and noticing that it has changed.
+//! Reads and validates `access.json`, the *access file* with the users and TLS keys, and watches it
+//! for changes.
 
 mod peer_keys;
 mod tls_keys;
@@ -24,8 +25,8 @@ pub(crate) struct Access {
     pub(crate) doors: DoorRules,
 }
 
-/// The access file's rules for connections: TLS keys and the local socket. The driver keeps these,
-/// and the engine keeps the users.
+/// The access file's settings for connections: the TLS keys, and the path of the Unix socket for
+/// local clients. The IO loop keeps these settings, while `Engine` keeps the file's users.
 #[derive(Default)]
 pub(crate) struct DoorRules {
     pub(crate) id: String,
@@ -44,7 +45,7 @@ pub(crate) struct AccessReport {
     pub(crate) refusals: Refusals,
 }
 
-/// Open connections.
+/// The number of open connections with TLS and in plaintext.
 #[derive(Debug, Default)]
 pub(crate) struct Transports {
     pub(crate) tls: u64,
@@ -79,7 +80,8 @@ impl Access {
     }
 }
 
-/// The access file's path, and its content when it was last read.
+/// Reads the access file (users and TLS keys). It remembers the content that it last read, to
+/// detect changes.
 pub(crate) struct AccessSource {
     path: PathBuf,
     must_exist: bool,
@@ -106,8 +108,8 @@ impl AccessSource {
         self.parse_seen()
     }
 
-    /// Polls the file, and reports every change. It compares the content, because two versions can
-    /// have the same modification time.
+    /// Polls the file, and sends every change to the IO loop. It compares the file's content,
+    /// because two versions can have the same modification time.
     pub(crate) async fn watch(mut self, polls: Polls, events: EventSender) {
         loop {
             polls.pause(ACCESS_INTERVAL).await;

@@ -63,8 +63,8 @@ pub(crate) fn check_name(tls: &rustls::Connection, keys: &PeerKeys) -> Result<()
     )))
 }
 
-/// Checks a peer's chain and dates, but no host name: peers are dialled by address. The handshake
-/// compares the common name instead.
+/// Verifies a peer's certificate chain and validity dates. It checks no host name, because peers
+/// are dialled by address. `check_name` compares the certificate's common name instead.
 #[derive(Debug)]
 struct AnyHost {
     trusted: Arc<RootCertStore>,

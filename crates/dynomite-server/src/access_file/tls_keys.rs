@@ -1,4 +1,5 @@
-//! Certificates and keys of the access file, made ready for handshakes, and their expiry.
+//! Builds TLS configurations from the certificates and keys in `access.json`, and checks when the
+//! certificates expire.
 
 use std::sync::Arc;
 
@@ -55,7 +56,7 @@ impl ClientKeys {
     }
 }
 
-/// AES-128 comes first because it takes the least CPU time.
+/// The TLS crypto provider. It prefers AES-128, which takes the least CPU time.
 pub(super) fn provider() -> Arc<CryptoProvider> {
     let mut provider = dynomite_tls::provider();
     let suites = &mut provider.cipher_suites;
@@ -63,8 +64,8 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(provider)
 }
 
-/// The server side of TLS. Session resumption is off, so that every connection must present a
-/// currently valid certificate.
+/// Builds the TLS configuration for accepting connections. Session resumption is off, so that every
+/// connection must present a currently valid certificate.
 pub(super) fn accepting(
     versions: &[&'static SupportedProtocolVersion],
     verifier: Arc<dyn ClientCertVerifier>,
@@ -80,14 +81,15 @@ pub(super) fn accepting(
     Ok(Arc::new(config))
 }
 
-/// The errors of the PEM parser are discarded here and below, because they quote lines that may
-/// belong to a private key.
+/// Parses the certificates in `pem`. The PEM parser's errors are discarded, here and below, because
+/// they quote lines that may belong to a private key.
 fn certificates(pem: &str) -> Option<Vec<CertificateDer<'static>>> {
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     all.ok().filter(|all| !all.is_empty())
 }
 
-/// The engine's chain with its key, and when the certificate expires.
+/// Parses the engine's own certificate chain and private key. Also returns when the certificate
+/// expires, in seconds since 1970.
 pub(super) fn own_certificate(
     section: &str,
     chain: &str,
@@ -127,8 +129,8 @@ impl DoorRules {
         ]
     }
 
-    /// Rejects a file that replaces a certificate with an expired one. A file that keeps an already
-    /// expired certificate is accepted, so that passwords can still be changed.
+    /// Rejects a new access file if it replaces a certificate with an expired one. A file that
+    /// keeps an already expired certificate is accepted, so that passwords can still be changed.
     pub(crate) fn check_expiry(&self, in_force: &Self, now: Now) -> anyhow::Result<()> {
         for ((section, new), (_, old)) in self.expiries().into_iter().zip(in_force.expiries()) {
             ensure!(

@@ -1,4 +1,5 @@
-//! The text that `-D` prints, and the statistics of Netflix's engine that have no counterpart here.
+//! Describes the statistics in `/info`, for `dynomite -D`. It also lists the statistics of
+//! Netflix's Dynomite that this engine does not measure, and reports as 0.
 
 const COUNTED: &str = "\
 client_connections            clients connected now
@@ -68,7 +69,8 @@ pub(super) const UNUSED_AT_TOP: &[&str] = &[
     "free_mbufs",
 ];
 
-/// Fields in the pool's section of `/info` that are always 0.
+/// Fields that are always 0 in the section of `/info` that is named after the server pool in
+/// `dynomite.yml`.
 pub(super) const UNUSED_IN_POOL: &[&str] = &[
     "dnode_client_in_queue",
     "dnode_client_in_queue_bytes",

@@ -17,8 +17,8 @@ use crate::driver_event::{DriverEvent, EventSender};
 use crate::limits::{ACCEPT_BACKOFF, ADMIN_TIMEOUT, MAX_ADMIN_BODY};
 use crate::listener::Listener;
 
-/// Serves one request per connection, as Netflix's engine does. Only a health check may reuse its
-/// connection, which is closed after [`ADMIN_TIMEOUT`].
+/// Serves the admin port, with one request per connection as in Netflix's Dynomite. Only a health
+/// check may reuse its connection. Every connection is closed after [`ADMIN_TIMEOUT`].
 pub(crate) async fn serve(listener: Listener, events: EventSender) {
     let Some(Ok(listener)) = listener.into_tcp().map(TcpListener::from_std) else {
         return;
@@ -52,7 +52,7 @@ async fn respond(
     request: Request<Incoming>,
     events: EventSender,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
-    // Netflix's engine answers OK to unknown requests; scripts rely on that.
+    // Answer OK to unknown requests, because Netflix's Dynomite does, and scripts rely on that.
     let mut answer = AdminAnswer::text("OK\r\n");
     let path = request.uri().path().to_owned();
     let prefer = request.headers().get("prefer");

@@ -1,4 +1,4 @@
-//! `/info` and `/peers`.
+//! Renders the JSON for `/info` and `/peers` on the admin port.
 
 use dynomite_engine::{Exchanges, LinkCounters, LinkGroup, LinkId, LinkReport, Now, Report};
 use dynomite_protocol::access::AccessFacts;
@@ -32,7 +32,8 @@ struct Sum {
     counters: LinkCounters,
 }
 
-/// Sums the counters of these links, and of the links that have been removed from these groups.
+/// Sums the counters of `links`, the current connections to peers. Each of the `groups` adds the
+/// counters of its connections that were removed earlier.
 fn sum<'a>(links: impl Iterator<Item = &'a LinkReport>, groups: &[&LinkGroup]) -> Sum {
     let mut sum = Sum::default();
     for group in groups {
@@ -47,8 +48,8 @@ fn sum<'a>(links: impl Iterator<Item = &'a LinkReport>, groups: &[&LinkGroup]) -
     sum
 }
 
-/// The JSON of `/info`: the fields of Netflix's engine, then our own. `-D` lists the fields that
-/// are always 0.
+/// Renders the JSON of `/info`, which has the fields of Netflix's Dynomite and our own fields.
+/// `dynomite -D` lists the fields that are always 0.
 pub(super) fn render(
     report: &Report<'_>,
     received: Option<&Received>,
@@ -109,7 +110,8 @@ pub(super) fn render(
     pretty(&Value::Object(top))
 }
 
-/// The part of `/info` that the sidecar reads, up to a hundred times a second.
+/// Renders only the part of `/info` that the sidecar needs. It must be cheap, because the sidecar
+/// polls it up to a hundred times a second.
 pub(super) fn render_health(
     report: &Report<'_>,
     received: Option<&Received>,

@@ -1,8 +1,8 @@
-//! `/metrics`: the engine's statistics for Prometheus.
+//! Renders the engine's statistics for Prometheus, at `/metrics`.
 //!
 //! The sidecar serves these metrics together with its own, so every name begins with
-//! `dynomite_engine_`, and units are base units. The number of label values is bounded by the
-//! ring's size: labels contain no addresses, which change with every pod.
+//! `dynomite_engine_`. Values are in seconds and bytes. Labels contain no addresses, which change
+//! with every pod, so the number of label values is bounded by the ring's size.
 //!
 //! The text is written by hand, because `prometheus-client` cannot write a summary.
 
@@ -17,7 +17,8 @@ use dynomite_protocol::order::{OrderFacts, OrderRole};
 use crate::access_file::AccessReport;
 use crate::admin::info::resident_kilobytes;
 
-/// Each state's name in the sidecar's metrics, and in the engine.
+/// For each state of the engine: its label value in the metrics, which matches the sidecar's
+/// metrics, and its name inside the engine.
 const STATES: [(&str, &str); 4] = [
     ("Standby", "STANDBY"),
     ("WritesOnly", "WRITES_ONLY"),
@@ -33,7 +34,7 @@ struct Page(String);
 impl Page {
     fn family(&mut self, name: &str, kind: &str, help: &str, samples: &[(String, impl Display)]) {
         let out = &mut self.0;
-        // Writing to memory does not fail.
+        // Ignore the result, because writing to a `String` cannot fail.
         let _ = writeln!(
             out,
             "# HELP dynomite_engine_{name} {help}\n# TYPE dynomite_engine_{name} {kind}"
@@ -161,8 +162,9 @@ impl Page {
         );
     }
 
-    /// Metrics of writes with sequence numbers. There is no label per coordinator, because its
-    /// cardinality would be unbounded.
+    /// Adds the metrics of writes that carry sequence numbers from their coordinator, the node that
+    /// received the client's request. The coordinator is not a label, because its cardinality would
+    /// be unbounded.
     fn writes(&mut self, report: &Report<'_>) {
         self.gauge(
             "held_writes",
@@ -298,8 +300,9 @@ impl Page {
         );
     }
 
-    /// After a peer's address changes, it briefly has two links with the same labels. Their values
-    /// are summed.
+    /// Adds the metrics of the connections (links) to the store and to each peer. After a peer's
+    /// address changes, that peer briefly has two links with the same labels, so their values are
+    /// summed.
     fn links(&mut self, report: &Report<'_>) {
         type LinkValue = fn(&LinkReport) -> u64;
         let families: [(&str, &str, &str, LinkValue); 6] = [

@@ -1,4 +1,4 @@
-//! The admin port: the paths of Netflix's engine, and a few of our own.
+//! Serves the HTTP admin port, with the paths of Netflix's Dynomite and a few of our own.
 
 mod descriptions;
 mod http;

@@ -1,6 +1,6 @@
-//! The routes of the admin port. At the end of a warm-up, the donor's sidecar calls `/cut` to learn
-//! where the copy ends. The new replica's sidecar then calls `/capture` to apply the live writes
-//! that its engine has buffered.
+//! Routes the requests of the admin port. Two routes end a warm-up. The donor's sidecar calls
+//! `/cut` to learn the replication offset at which the copy ends. The new replica's sidecar then
+//! calls `/capture`, which applies the live writes that its engine has buffered.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -27,7 +27,8 @@ pub(crate) struct AdminRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Reply {
     Now(AdminAnswer),
-    /// The reply is sent when the engine has completed this cut (the end point of a copy).
+    /// The reply to `/cut` is sent later, when the engine has determined the offset at which a
+    /// warm-up's copy ends.
     WhenCut(CutId),
 }
 
@@ -39,7 +40,8 @@ pub(crate) struct AdminAnswer {
 }
 
 impl AdminAnswer {
-    /// Netflix's engine sends every answer with this content type.
+    /// A 200 response. It is labelled as JSON even if it is plain text, because Netflix's Dynomite
+    /// labels every response that way.
     pub(crate) fn text(body: impl Into<String>) -> Self {
         Self {
             status: StatusCode::OK,
@@ -262,8 +264,10 @@ pub(crate) fn refused(why: &impl Display) -> AdminAnswer {
     AdminAnswer::plain(StatusCode::CONFLICT, format!("{why}\n"))
 }
 
-/// Serves `/capture/check` and `/capture/commit`. The body is the `received` field of the donor's
-/// reply to `/cut`.
+/// Serves `/capture/check` and `/capture/commit`, which end a warm-up by applying the live writes
+/// that this engine has buffered. `check` only tests whether that is possible. The body lists the
+/// writes that the copy already contains. It is the `received` field of the donor's reply to
+/// `/cut`.
 fn capture(engine: &mut Engine, now: Now, commit: bool, body: &[u8]) -> AdminAnswer {
     let received: Received = match serde_json::from_slice(body) {
         Ok(received) => received,

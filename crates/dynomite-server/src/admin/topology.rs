@@ -1,4 +1,5 @@
-//! The ring as this node sees it: `/cluster_describe`, and the remote seeds that it does not reach.
+//! Reports the topology as this node sees it: `/cluster_describe`, and the unreachable nodes of
+//! other datacenters.
 
 use dynomite_engine::{LinkId, Now, Report};
 use dynomite_protocol::token::Token;
@@ -8,7 +9,8 @@ use serde_json::{Value, json};
 use crate::admin::routes::pretty;
 use crate::limits::{MAX_UNREACHED, UNREACHABLE_THRESHOLD};
 
-/// The address to show for this node, from the environment variables that Netflix's engine reads.
+/// The address that this node reports as its own. It comes from the environment variables that
+/// Netflix's Dynomite reads.
 pub(crate) fn advertised_address() -> Option<String> {
     let names = ["EC2_PUBLIC_IPV4", "EC2_LOCAL_IPV4"];
     names
@@ -17,7 +19,7 @@ pub(crate) fn advertised_address() -> Option<String> {
         .find(|value| !value.is_empty())
 }
 
-/// The JSON of `/cluster_describe`, in the shape of Netflix's engine.
+/// Renders the JSON of `/cluster_describe`, in the format of Netflix's Dynomite.
 pub(super) fn describe(report: &Report<'_>) -> String {
     let server = |&(Token(token), id): &(Token, LinkId)| {
         let peer = report.links.iter().find(|link| link.id == id);

@@ -1,8 +1,9 @@
-//! Admits new connections. Their first bytes lead to a TLS handshake, to a plaintext session, or to
-//! a refusal. A client of the local socket needs neither TLS nor a password.
+//! Admits new connections. Depending on its first bytes, a connection starts a TLS handshake,
+//! continues in plaintext, or is refused. A client of the local Unix socket needs neither TLS nor a
+//! password.
 //!
-//! This module also applies or rejects a changed access file, and closes the connections that the
-//! new file forbids.
+//! This module also applies or rejects a changed *access file* (`access.json`, with the users and
+//! TLS keys). It closes the connections that the new file forbids.
 
 use std::collections::BTreeSet;
 use std::os::fd::AsRawFd as _;
@@ -26,7 +27,8 @@ use crate::listener;
 use crate::socket::Socket;
 use crate::tls_handshake::{self, NO_TLS_ALERT, Offer, Port, QUESTION, TLS_BEGINS};
 
-/// The errors that a client gets before it reaches the engine, in its own protocol.
+/// The errors with which a new client connection is refused, in the client's protocol (Redis or
+/// memcached).
 struct ClientErrors {
     needs_tls: &'static [u8],
     is_full: &'static [u8],
@@ -47,23 +49,25 @@ const MEMCACHED_ERRORS: ClientErrors = ClientErrors {
     is_full: b"SERVER_ERROR max number of clients reached\r\n",
 };
 
-/// The reply to a plaintext peer when TLS is required. Engines that do not know this line skip it
-/// as garbage.
+/// The reply to a peer that connects in plaintext although TLS is required. An engine that does not
+/// know this reply skips it as garbage.
 pub(super) const PEER_NEEDS_TLS: &[u8] = b"!TLS is required\r\n";
 
 pub(super) struct Doors {
     pub(super) rules: DoorRules,
-    /// Why the newest access file was rejected.
+    /// Why the newest version of `access.json` was rejected, if it was.
     pub(super) refused: Option<String>,
-    /// The users that can log in according to the current access file.
+    /// The users that can log in according to the `access.json` that is in force.
     users: Vec<String>,
     pub(super) refusals: Refusals,
     pub(super) backlog: u32,
-    /// The handshakes that the background thread runs.
+    /// The TLS handshakes that are running on the background thread.
     handshakes: SecondaryMap<SessionId, AbortHandle>,
-    /// Plaintext connections that the rules forbid, each with the time at which it is closed.
+    /// Plaintext connections that must switch to TLS, each with the deadline at which it is
+    /// otherwise closed.
     deadlines: BTreeSet<(Instant, ConnectionKey)>,
-    /// When a refused client, and a refused peer, was last logged as a warning.
+    /// When a refused connection was last logged as a warning, for clients and for peers. It is
+    /// used to rate-limit these warnings.
     complained: [Option<Instant>; 2],
 }
 
@@ -88,8 +92,8 @@ impl Doors {
         }
     }
 
-    /// Whether the rules allow an open connection. A certificate is not checked again after the
-    /// handshake.
+    /// Whether the current TLS rules allow an open connection to stay open. Its certificate is not
+    /// verified again after the handshake.
     pub(super) fn allow(&self, connection: &Connection) -> bool {
         match (connection.party, connection.transport) {
             (Party::Local, _) => self.rules.local_socket.is_some(),
@@ -114,8 +118,8 @@ impl Doors {
         }
     }
 
-    /// Logs a refusal. Warnings are rate-limited, because anybody can cause a refusal. The rest are
-    /// logged at debug level.
+    /// Logs a refused connection. Warnings are rate-limited, because anybody can cause a refusal.
+    /// Refusals over that limit are logged at debug level.
     pub(super) fn complain(&mut self, port: Port, from: &str, why: &str) {
         let now = Instant::now();
         let last = &mut self.complained[port as usize];
@@ -161,8 +165,8 @@ impl Driver {
         }
     }
 
-    /// Registers a new connection. It counts as a session even before its handshake, so the limit
-    /// on sessions also limits handshakes.
+    /// Registers a newly accepted connection. It counts towards the engine's connection limit even
+    /// before its TLS handshake, so that limit also bounds the handshakes.
     pub(super) fn admit(&mut self, socket: Socket, address: String, party: Party) {
         let kind = match party {
             Party::At(Port::Clients) => SessionKind::Client(address),
@@ -174,8 +178,8 @@ impl Driver {
             Ok(id) => id,
             Err(error) => {
                 tracing::debug!(%error, "a connection is refused");
-                // Send no error to a peer: a dialling engine would interpret any reply as "this
-                // node has no TLS".
+                // Send no error to a peer, because the peer would take any reply to mean that this
+                // node does not support TLS.
                 if party != Party::At(Port::Peers) {
                     socket.say(self.client_errors().is_full);
                 }
@@ -195,8 +199,8 @@ impl Driver {
         }
     }
 
-    /// Checks the first bytes of a session. Returns them, unless they start a TLS handshake or the
-    /// session is refused.
+    /// Checks the first bytes of an incoming connection. Returns the bytes for the engine to
+    /// process, or `None` if they start a TLS handshake or the connection is refused.
     pub(super) fn sort_by_first_bytes(
         &mut self,
         key: ConnectionKey,
@@ -247,7 +251,7 @@ impl Driver {
         self.doors.complain(port, &from, why);
     }
 
-    /// Sends a final message and closes the session. Returns the remote address.
+    /// Sends `answer` as the last message, and closes the connection. Returns the remote address.
     fn turn_away(&mut self, key: ConnectionKey, id: SessionId, answer: &[u8]) -> String {
         let from = self.connections.get_mut(key).map(|connection| {
             let from = connection.socket.remote();
@@ -292,7 +296,8 @@ impl Driver {
         };
         let user = tls_handshake::name_of(&secured.tls);
         let connection = Connection::secured(secured, Party::At(port), owner);
-        // The rules may have changed during the handshake.
+        // Check the connection against the TLS rules again, because they may have changed during
+        // the handshake.
         if !self.doors.allow(&connection) {
             return self.end(owner);
         }
@@ -303,17 +308,19 @@ impl Driver {
                 self.engine.authenticate_by_certificate(now, id, &user);
             }
             (Port::Clients, None) => {}
-            // That peer may have just received its TLS keys, so retry TLS on our plaintext links.
+            // Retry TLS on our plaintext connections to peers, because this peer may have just
+            // received its TLS keys.
             (Port::Peers, _) => self.links.try_tls_soon(),
         }
     }
 
-    /// Closes a session as if the other side had closed it, so that it does not count as an error.
+    /// Closes an incoming connection as if the other side had closed it, so that the statistics do
+    /// not count an error.
     fn dismiss(&mut self, id: SessionId) {
         self.engine.handle_session_eof(self.clock.now(), id);
     }
 
-    /// Closes the forbidden connections that are still plaintext at their deadline.
+    /// Closes the connections that have not switched to the required TLS by their deadline.
     pub(super) fn end_forbidden(&mut self, now: Instant) {
         while let Some(&(end, key)) = self.doors.deadlines.first()
             && end <= now
@@ -375,7 +382,7 @@ impl Driver {
         }
     }
 
-    /// Applies an access file. On an error, nothing changes.
+    /// Applies the users and TLS settings of `access.json`. On an error, nothing changes.
     pub(super) fn apply_access(&mut self, access: Access) -> anyhow::Result<()> {
         let old_socket = self.doors.rules.local_socket.as_deref();
         if access.doors.local_socket.as_deref() != old_socket {
@@ -406,8 +413,8 @@ impl Driver {
                 (Some(Conn::Session(id)), Party::At(Port::Clients)) if connection.has_spoken => {
                     self.engine.finish_session(now, id);
                 }
-                // Allow a grace period: a client that has sent nothing yet may be about to start
-                // TLS, and a peer may be about to move its link to TLS.
+                // Close the connection only after a grace period. A client that has sent nothing
+                // yet may be about to start TLS, and a peer may be about to reconnect with TLS.
                 _ => self.doors.end_unless_allowed(key, MOVE_TO_TLS_GRACE_PERIOD),
             }
         }

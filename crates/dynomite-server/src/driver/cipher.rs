@@ -1,4 +1,4 @@
-//! Applies the encryption of Netflix's engine to peer connections that do not use TLS.
+//! Applies the peer encryption of Netflix's Dynomite to connections that do not use TLS.
 
 use std::io;
 
@@ -10,15 +10,16 @@ use super::connections::ConnectionKey;
 use crate::netflix_cipher::{CipherError, CipherLayer};
 
 impl Driver {
-    /// A peer has connected without TLS.
+    /// Adds Netflix's peer encryption, if it is configured, to a connection that a peer has opened
+    /// without TLS.
     pub(super) fn accept_ciphered(&mut self, key: ConnectionKey) {
         if let (Some(cipher), Some(connection)) = (&self.cipher, self.connections.get_mut(key)) {
             connection.cipher = Some(Box::new(cipher.accept()));
         }
     }
 
-    /// The encryption layer for a new link to a peer without TLS; `None` if the link stays
-    /// unencrypted.
+    /// The encryption layer for a new outgoing connection (link) to a peer without TLS. `None` if
+    /// the link stays unencrypted.
     pub(super) fn cipher_for_link(&self, id: LinkId) -> Result<Option<CipherLayer>, CipherError> {
         let Some(cipher) = &self.cipher else {
             return Ok(None);

@@ -1,4 +1,5 @@
-//! The state of one connection: its write queue, and what its socket is ready for.
+//! Keeps the state of one connection: its write queue, and whether its socket is ready to read or
+//! write.
 
 use std::collections::VecDeque;
 use std::io;
@@ -16,7 +17,7 @@ use crate::tls_handshake::{Port, Secured};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Party {
-    /// A client, or a peer that has connected to us.
+    /// A client or a peer that has connected to this port of the engine.
     At(Port),
     Local,
     Dialled,
@@ -26,7 +27,8 @@ pub(super) enum Party {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Transport {
     Clear,
-    /// `has_certificate`: the other side has presented a certificate.
+    /// The connection uses TLS. `has_certificate` is true if the other side has presented a
+    /// certificate.
     Tls {
         has_certificate: bool,
     },
@@ -35,11 +37,12 @@ pub(super) enum Transport {
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Connection {
     pub(super) socket: Arc<Socket>,
-    /// `None` while a thread reads or writes. Only one thread at a time does, so bytes keep their order.
+    /// The socket and its TLS state. `None` while a thread has borrowed them to read or write. Only
+    /// one thread can do that at a time, so bytes keep their order.
     stream: Option<Stream>,
     pub(super) transport: Transport,
-    /// The encryption of Netflix's engine. It authenticates nobody, so the transport still counts
-    /// as `Clear`.
+    /// The peer encryption of Netflix's Dynomite, if this connection uses it. That encryption
+    /// authenticates nobody, so `transport` is still `Clear`.
     pub(super) cipher: Option<Box<CipherLayer>>,
     pub(super) party: Party,
     /// The engine's id for this connection; `None` once the engine considers it closed.
@@ -50,8 +53,8 @@ pub(super) struct Connection {
     /// The socket may have unread bytes. Polling is edge-triggered, so this stays set until a read
     /// has drained the socket.
     pub(super) may_read: bool,
-    /// The other side has closed the connection. Reading must then continue after a short read, to
-    /// see the end of the stream.
+    /// Whether the other side has closed the connection. If so, reading must continue even after a
+    /// short read, to reach the end of the stream.
     pub(super) hung_up: bool,
     has_ended: bool,
     pub(super) is_paused: bool,
@@ -86,7 +89,8 @@ impl Connection {
                 has_certificate: tls.peer_certificates().is_some(),
             }),
             has_spoken: tls.is_some(),
-            // The first request may have arrived with the end of the handshake.
+            // With TLS, read at once, because the first request may have arrived with the end of
+            // the handshake.
             may_read: tls.is_some(),
             socket: Arc::clone(&socket),
             stream: Some(Stream { socket, tls }),
@@ -105,14 +109,14 @@ impl Connection {
         }
     }
 
-    /// `None` while a thread reads or writes.
+    /// Returns the bare socket. `None` while a thread is reading from it or writing to it.
     pub(super) fn into_socket(self) -> Option<Socket> {
         drop(self.stream);
         Arc::into_inner(self.socket)
     }
 
-    /// Closes the socket. If a thread is about to write to it, that write fails: nothing may be
-    /// sent on a connection that the engine has dropped.
+    /// Closes the socket. If another thread is about to write to it, that write is made to fail,
+    /// because nothing may be sent on a connection that the engine has dropped.
     pub(super) fn close(self) {
         if self.stream.is_none() {
             self.socket.shutdown_write();
@@ -157,7 +161,8 @@ impl Connection {
     pub(super) fn begin_read(&mut self) -> Option<Reading> {
         let wants_read = self.wants_read();
         let stream = self.stream.take_if(|_| wants_read)?;
-        // Bytes that arrive during the read set this again.
+        // Clear the flag before reading, so that an event for bytes that arrive during the read can
+        // set it again.
         self.may_read = false;
         Some(Reading {
             stream,
@@ -177,7 +182,8 @@ impl Connection {
     pub(super) fn end_read(&mut self, reading: Reading) -> io::Result<Arrival> {
         self.stream = Some(reading.stream);
         let arrival = reading.arrival?;
-        // A short read has drained the socket, so another read would only waste a system call.
+        // Read again only if the buffer was filled or the other side has closed. Otherwise the
+        // socket is drained, and another read would waste a system call.
         self.may_read |= arrival.was_full || (self.hung_up && !arrival.was_empty);
         self.has_ended = arrival.is_last;
         self.has_spoken |= !arrival.bytes.is_empty();
@@ -195,7 +201,8 @@ impl Connection {
         })
     }
 
-    /// Returns how many of the queued bytes were sent.
+    /// Takes the stream back from the thread that has written to it. Returns how many of the queued
+    /// bytes were sent.
     pub(super) fn end_write(&mut self, mut writing: Writing) -> io::Result<usize> {
         self.stream = Some(writing.stream);
         writing.unwritten.append(&mut self.unwritten);

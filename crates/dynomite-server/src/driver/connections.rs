@@ -1,4 +1,4 @@
-//! All connections of the loop, and which of them have something to read or to write.
+//! Keeps all connections of the IO loop, and queues those that have something to read or to write.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -17,8 +17,9 @@ use crate::limits::LINGER_TIMEOUT;
 use crate::socket::Socket;
 
 slotmap::new_key_type! {
-    /// A key has its version in its upper 32 bits. So, as a mio token, it never collides with the
-    /// small tokens of the listeners.
+    /// Identifies a connection, and also serves as its mio token. A slot map key has a non-zero
+    /// version in its upper 32 bits, so it never collides with the small mio tokens of the
+    /// listeners.
     pub(super) struct ConnectionKey;
 }
 
@@ -38,8 +39,8 @@ pub(super) struct Connections {
     links: BTreeMap<(LinkId, u32), ConnectionKey>,
     to_read: VecDeque<ConnectionKey>,
     to_write: VecDeque<ConnectionKey>,
-    /// Closed connections that still drain their input, each with the deadline at which it is
-    /// dropped.
+    /// Closed connections whose input is still read and discarded, so that the other side gets no
+    /// TCP reset. Each has a deadline at which it is dropped.
     lingering: VecDeque<(Instant, ConnectionKey)>,
 }
 
@@ -108,7 +109,7 @@ impl Connections {
         }
     }
 
-    /// Takes a socket out of the loop, for a handshake.
+    /// Takes a socket out of the IO loop, so that the background thread can run its TLS handshake.
     pub(super) fn take(&mut self, key: ConnectionKey) -> Option<Socket> {
         self.disown(key);
         let socket = self.all.remove(key)?.into_socket()?;
@@ -116,8 +117,8 @@ impl Connections {
         self.registry.deregister(source).ok().map(|()| socket)
     }
 
-    /// Closes a connection so that the other side still gets the last bytes. Closing a socket
-    /// with unread input would reset the connection and discard them.
+    /// Closes a connection gracefully, so that the other side still gets the last bytes. Closing a
+    /// socket with unread input at once would reset the connection, and discard those bytes.
     pub(super) fn linger(&mut self, key: ConnectionKey) {
         self.disown(key);
         let Some(connection) = self.all.get_mut(key) else {
@@ -177,7 +178,8 @@ impl Connections {
         self.to_write.len()
     }
 
-    /// Lends the next connection in the queue to a thread, unless it has nothing to read any more.
+    /// Lends the next connection in the read queue to a thread, which reads without holding the
+    /// lock. `None` if that connection has nothing to read any more.
     pub(super) fn begin_read(&mut self) -> Option<(ConnectionKey, Reading)> {
         let key = self.to_read.pop_front()?;
         let connection = self.all.get_mut(key)?;
@@ -185,7 +187,8 @@ impl Connections {
         Some((key, connection.begin_read()?))
     }
 
-    /// `None` if the connection was closed meanwhile.
+    /// Takes a connection back after a read, and returns what was read. `None` if the connection
+    /// was closed meanwhile.
     pub(super) fn end_read(
         &mut self,
         key: ConnectionKey,
@@ -197,7 +200,8 @@ impl Connections {
         Some(arrival)
     }
 
-    /// Lends the next connection in the queue to a thread, unless it has nothing to write any more.
+    /// Lends the next connection in the write queue to a thread, which writes without holding the
+    /// lock. `None` if that connection has nothing to write any more.
     pub(super) fn begin_write(&mut self) -> Option<(ConnectionKey, Writing)> {
         let key = self.to_write.pop_front()?;
         let connection = self.all.get_mut(key)?;
@@ -205,15 +209,15 @@ impl Connections {
         Some((key, connection.begin_write()?))
     }
 
-    /// Returns how many of the connection's queued bytes were sent.
+    /// Takes a connection back after a write, and returns how many of its queued bytes were sent.
     pub(super) fn end_write(&mut self, key: ConnectionKey, writing: Writing) -> io::Result<usize> {
         let Some(connection) = self.all.get_mut(key) else {
             return Ok(0);
         };
         let count = connection.end_write(writing)?;
-        // Register for writable events only while the socket is full. Otherwise a Unix socket would
-        // raise an event after every read by the store. Registering again also repeats an event
-        // that arrived during the write.
+        // Register for writable events only while the socket is full. Otherwise the Unix socket to
+        // the store would raise an event each time the store reads. If the socket became writable
+        // during the write, registering again repeats that event, so it is not lost.
         if connection.awaits_room || connection.is_full {
             connection.awaits_room = connection.is_full;
             let interest = if connection.is_full {
@@ -230,7 +234,8 @@ impl Connections {
     }
 }
 
-/// Tests of events that arrive while a thread has borrowed the connection.
+/// Tests that socket events are handled correctly if they arrive while a thread is reading or
+/// writing.
 #[cfg(test)]
 mod tests {
     use std::io::{Read as _, Write as _};

@@ -1,5 +1,5 @@
-//! Opens a link. A store is asked what it supports before it gets a request; a peer is asked
-//! whether it speaks TLS.
+//! Opens outgoing connections (*links*) to the store and to peers. Before a link is used, a store
+//! is asked which features it supports, and a peer is asked whether it speaks TLS.
 
 use std::io;
 use std::time::Duration;
@@ -17,12 +17,12 @@ use crate::limits::{CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT, READ_BYTES};
 use crate::socket::{AsyncSocket, Socket};
 use crate::tls_handshake::{self, HandshakeError, PeerOffers, Secured};
 
-/// The size limit for a store's reply during the greeting (the capability queries on a new link),
-/// in bytes. A store describes its commands in about 200 KiB.
+/// The size limit for a store's reply to the queries about its features, in bytes. A store
+/// describes its commands in about 200 KiB.
 const ANSWER_MAX: usize = 4 << 20;
 
-/// Resolves the name at every attempt, so that a changed address is found, and a name that does
-/// not exist yet does not block the start.
+/// Connects to the store. The host name is resolved at every attempt, so that a changed address is
+/// found, and a name that does not exist yet does not block the engine's start.
 pub(super) async fn store(
     link: LinkId,
     attempt: Attempt,
@@ -53,8 +53,9 @@ async fn greet(
 ) -> io::Result<DriverEvent> {
     let mut limits = None;
     if lifts_limits {
-        // If somebody sets `maxmemory-clients`, the store must not evict this shared connection
-        // before the engine has lifted that limit.
+        // Exempt this connection from client eviction, because all clients share it. Otherwise, if
+        // somebody sets `maxmemory-clients`, the store could close it before the engine has removed
+        // that limit.
         ask(
             &socket,
             Request::from_args(&["CLIENT", "NO-EVICT", "on"]).raw(),
@@ -75,8 +76,8 @@ async fn greet(
     ))
 }
 
-/// Greets a store that closes its connection when it gets an unknown command. The only way to learn
-/// which commands it has is to try each one.
+/// Finds out which commands a store has, if that store closes the connection on an unknown command.
+/// The only way is to try each command.
 async fn try_commands(attempt: Attempt, endpoint: &Endpoint) -> io::Result<DriverEvent> {
     let mut fatal = Vec::new();
     for name in Greeting::trials() {
@@ -84,8 +85,8 @@ async fn try_commands(attempt: Attempt, endpoint: &Endpoint) -> io::Result<Drive
             fatal.push(name);
         }
     }
-    // Repeat the first check: that connection may have closed only because an earlier store process
-    // was exiting.
+    // Check again that an unknown command closes the connection. The first time, it may have closed
+    // only because an earlier store process was exiting.
     if !is_fatal(endpoint, Greeting::UNKNOWN).await? {
         return Err(io::ErrorKind::ConnectionReset.into());
     }
@@ -110,7 +111,8 @@ async fn is_fatal(endpoint: &Endpoint, name: &str) -> io::Result<bool> {
     Ok(answered.is_err() || ask(&socket, ping.raw()).await.is_err())
 }
 
-/// The engine needs meta commands, so the store must answer the simplest of them.
+/// Connects to a memcached store. The engine needs memcached's meta commands, so this checks that
+/// the store answers the simplest of them, `mn`.
 pub(super) async fn memcached(attempt: Attempt, endpoint: Endpoint) -> DriverEvent {
     let dialled = in_time(HANDSHAKE_TIMEOUT, async {
         let socket = AsyncSocket::new(Socket::connect(&endpoint).await?)?;
@@ -136,8 +138,8 @@ pub(super) async fn memcached(attempt: Attempt, endpoint: Endpoint) -> DriverEve
     })
 }
 
-/// Connects with TLS if there are `keys` and the peer supports TLS. It falls back to plaintext only
-/// after an answer from the peer, never after a timeout.
+/// Connects to a peer, with TLS if there are `keys` and the peer supports TLS. It falls back to
+/// plaintext only after an answer from the peer, never after a timeout.
 pub(super) async fn peer(
     link: LinkId,
     attempt: Attempt,
@@ -168,7 +170,8 @@ pub(super) async fn peer(
     }
 }
 
-/// Opens a TLS connection. The error says why that failed, and what the peer offers.
+/// Opens a TLS connection to a peer. The error says why that failed, and whether the peer offers
+/// TLS.
 pub(super) async fn secure(
     endpoint: &Endpoint,
     keys: &PeerKeys,

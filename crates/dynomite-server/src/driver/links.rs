@@ -1,5 +1,5 @@
-//! The outgoing connections (links) that the engine asks for, and the upgrade of plaintext links to
-//! TLS.
+//! Manages the *links*, the engine's outgoing connections to its store and its peers. It also
+//! upgrades plaintext links to TLS.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -21,11 +21,11 @@ pub(super) struct Links {
     store: Endpoint,
     has_netflix_peers: bool,
     connecting: BTreeMap<LinkId, (Attempt, AbortHandle)>,
-    /// The plaintext links, by link and attempt, because a link has two connections while it is
-    /// upgraded.
+    /// The plaintext connections to peers. The key includes the number of the connection attempt,
+    /// because a link has two connections while it is upgraded to TLS.
     clear: BTreeMap<(LinkId, u32), ClearLink>,
-    /// The last logged problem of each link. A peer or a store fails the same way at every retry,
-    /// and that is logged only once.
+    /// The last logged problem of each link. A peer or a store usually fails in the same way at
+    /// every retry, so a repeated problem is not logged again.
     logged: BTreeMap<LinkId, String>,
     /// The last logged reason why `pem_key_file` is unusable.
     logged_key: Option<String>,
@@ -33,7 +33,7 @@ pub(super) struct Links {
 
 struct ClearLink {
     endpoint: Endpoint,
-    /// When TLS is next tried, on a second connection.
+    /// When to try next, on a second connection, whether the peer supports TLS.
     try_at: Instant,
     wait: Duration,
     is_trying: bool,
@@ -73,7 +73,8 @@ impl Links {
         self.clear.remove(&(id, attempt.0));
     }
 
-    /// `None` if the engine has abandoned that attempt.
+    /// Removes the background task of a connection attempt, and returns it. `None` if the engine
+    /// has abandoned that attempt.
     fn end_connecting(&mut self, id: LinkId, attempt: Attempt) -> Option<AbortHandle> {
         self.connecting.get(&id).filter(|it| it.0 == attempt)?;
         self.connecting.remove(&id).map(|(_, task)| task)
@@ -107,7 +108,8 @@ impl Driver {
         self.links.connecting.insert(id, (attempt, task));
     }
 
-    /// Returns whether the engine still wants the link.
+    /// Adds a newly opened outgoing connection to the IO loop. Returns false if the engine no
+    /// longer wants the connection.
     pub(super) fn add_link(&mut self, id: LinkId, attempt: Attempt, link: Connection) -> bool {
         self.links.end_connecting(id, attempt);
         if link.transport != Transport::Clear {
@@ -128,7 +130,8 @@ impl Driver {
             self.add_link(id, attempt, Connection::clear(socket, Party::Store, owner));
             return;
         };
-        // The rules may have changed while it was dialled.
+        // Check again whether TLS is required, because that may have changed while the peer was
+        // being dialled.
         if self.doors.requires_tls(Port::Peers) {
             return self.end(owner);
         }
@@ -191,8 +194,8 @@ impl Driver {
         self.fail_link(id, attempt, LinkFailure::NoTls(why));
     }
 
-    /// After a change of the access file: retries TLS on plaintext links, and reconnects them if
-    /// TLS has become required.
+    /// Called after `access.json` has changed. Retries TLS on the plaintext connections to peers,
+    /// and reconnects them if TLS has become required.
     pub(super) fn review_clear_links(&mut self) {
         self.links.try_tls_soon();
         if self.doors.requires_tls(Port::Peers) {
@@ -202,8 +205,8 @@ impl Driver {
         }
     }
 
-    /// Tries TLS on a second connection for each plaintext link whose retry is due. The link stays
-    /// in use meanwhile.
+    /// For each plaintext connection to a peer whose retry is due, tries TLS on a second
+    /// connection. The plaintext connection stays in use meanwhile.
     pub(super) fn try_tls(&mut self, now: Instant) {
         let Some(keys) = self.dialling_keys().cloned() else {
             return;

@@ -1,4 +1,4 @@
-//! The listeners of the loop.
+//! Keeps the listening sockets of the IO loop, and accepts their connections.
 
 use std::io;
 use std::os::fd::AsRawFd as _;
@@ -11,7 +11,7 @@ use crate::listener::Listener;
 use crate::socket::{Socket, would_block};
 use crate::tls_handshake::Port;
 
-/// The party that connects to each listener. The index in this array is the listener's mio token.
+/// Who connects to each listener. The index in this array is the listener's mio token.
 pub(super) const CALLERS: [Party; 4] = [
     Party::At(Port::Clients),
     Party::At(Port::Peers),
@@ -28,7 +28,8 @@ struct Open {
 enum Backlog {
     Empty,
     Waiting,
-    /// Accepting failed, as it does when file descriptors run out. The next tick tries again.
+    /// `accept` has failed, for example because file descriptors ran out. It is retried at the next
+    /// timer tick.
     Stuck,
 }
 
@@ -45,7 +46,8 @@ impl Listeners {
         }
     }
 
-    /// Replaces the listener for `callers`.
+    /// Starts accepting connections from `callers` on `listener`, which replaces any earlier
+    /// listener for them.
     pub(super) fn open(&mut self, callers: Party, listener: Listener) -> io::Result<()> {
         let source = &mut SourceFd(&listener.as_raw_fd());
         let at = position(callers);
@@ -60,8 +62,8 @@ impl Listeners {
         self.open[position(callers)] = None;
     }
 
-    /// Records that a listener has pending connections. Returns false if the token is not a
-    /// listener's.
+    /// Records that a listener has pending connections. Returns false if the mio token does not
+    /// belong to a listener.
     pub(super) fn note(&mut self, token: Token) -> bool {
         if let Some(Some(open)) = self.open.get_mut(token.0)
             && open.state == Backlog::Empty
@@ -84,7 +86,7 @@ impl Listeners {
         open.any(|open| open.state == Backlog::Waiting)
     }
 
-    /// The next connection of `callers`, and its address.
+    /// Accepts the next pending connection from `callers`, and returns it with its remote address.
     pub(super) fn accept(&mut self, callers: Party) -> Option<(Socket, String)> {
         let open = self.open[position(callers)].as_mut();
         let open = open.filter(|open| open.state == Backlog::Waiting)?;

@@ -7,10 +7,12 @@ use dynomite_engine::CpuUsage;
 use super::store_activity::StoreActivity;
 use crate::thread_count::processor_time;
 
-/// The store's CPU time has a resolution of 10 ms, so one second gives a resolution of 1%.
+/// How often CPU usage is sampled. The store's CPU time has a resolution of 10 ms, so one second
+/// gives a resolution of 1%.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The CPU times at the last reading.
+/// Computes CPU usage from successive samples. It keeps the CPU times of the engine and the store
+/// at the last sample.
 pub(super) struct ProcessorMeter {
     at: Instant,
     engine: Duration,
@@ -26,14 +28,16 @@ impl ProcessorMeter {
         }
     }
 
-    /// Returns a reading once in each period.
+    /// Returns the CPU usage since the last sample, or `None` if `SAMPLE_INTERVAL` has not passed
+    /// yet.
     pub(super) fn read(&mut self, now: Instant, store: &StoreActivity) -> Option<CpuUsage> {
         let passed = now.duration_since(self.at);
         if passed < SAMPLE_INTERVAL {
             return None;
         }
         let last = std::mem::replace(self, Self::new(now, store.processor_time()));
-        // A store's CPU time decreases when the store restarts. There is no reading then.
+        // Report no usage for a process whose CPU time has decreased, which happens when the store
+        // restarts.
         let percent = |(before, after): (Duration, Duration)| {
             u32::try_from(100 * after.checked_sub(before)?.as_micros() / passed.as_micros()).ok()
         };

@@ -1,4 +1,4 @@
-//! Which serving threads sleep, and which of them is woken next.
+//! Tracks which threads of the IO loop are asleep, and chooses the thread to wake next.
 //!
 //! The threads with the lowest numbers are always woken first. The allocator caches freed memory
 //! per thread. If the load rotated over all threads, each of them would end up holding enough
@@ -9,7 +9,8 @@ use std::collections::BTreeSet;
 #[derive(Default)]
 pub(super) struct Sleepers {
     asleep: BTreeSet<u8>,
-    /// This thread was woken, and has not got the lock yet.
+    /// The thread that was woken and has not yet acquired the IO loop's lock. Meanwhile, no other
+    /// thread is woken.
     called: Option<u8>,
 }
 
@@ -18,7 +19,8 @@ impl Sleepers {
         self.asleep.len()
     }
 
-    /// The thread that the caller must wake, if one of the first `wanted` threads sleeps.
+    /// Chooses a sleeping thread for the caller to wake, among the first `wanted` threads. `None`
+    /// if none of them sleeps, or if another thread is still waking up.
     pub(super) fn call(&mut self, wanted: u8) -> Option<u8> {
         if self.called.is_some() {
             return None;
@@ -48,7 +50,7 @@ mod tests {
             sleepers.note_asleep(thread);
         }
         assert_eq!(sleepers.call(2), Some(0));
-        // A thread may also wake up without being called.
+        // Thread 3 wakes up on its own. That must not count as the wake-up of the chosen thread 0.
         sleepers.note_awake(3);
         assert_eq!(sleepers.call(2), None);
         sleepers.note_awake(0);

@@ -1,10 +1,10 @@
-//! Watches the main thread of an unresponsive store, so that a replica stays leader while its store
-//! is merely busy.
+//! Tells a busy store from a hung store, by watching the store's main thread in `/proc`. A replica
+//! can then stay leader while its store is unresponsive but busy.
 //!
-//! The thread's `stat` file is opened whenever the store connects. An open file keeps referring to
-//! the same process, even if its pid is reused. In a pod, the store's launcher passes the open file
-//! over a socket, because the containers share no pid namespace. Reading the file needs no CPU time
-//! in the store's container, which may be throttled.
+//! The thread's `stat` file is opened whenever the engine connects to the store. An open file keeps
+//! referring to the same process, even if its pid is reused. In a pod, the containers share no pid
+//! namespace, so the store's parent process (the *launcher*) passes the open file over a socket.
+//! Reading the file needs no CPU time in the store's container, which may be throttled.
 
 use std::fs::{self, File};
 use std::io::{self, IoSliceMut};
@@ -25,15 +25,16 @@ use tokio::task::AbortHandle;
 use super::dialer::ask;
 use crate::socket::{AsyncSocket, Socket};
 
-/// An older sample is ignored, because it is from an earlier period in which the store was
-/// unresponsive.
+/// The age limit for the previous sample of the store's activity. An older sample is ignored,
+/// because it is from an earlier period in which the store was unresponsive.
 const MAX_SAMPLE_AGE: Duration = Duration::from_secs(1);
 
 const SEARCH_BACKOFF: Duration = Duration::from_secs(1);
 
 struct StatFiles {
     main_thread: File,
-    /// The launcher of release 0.5 does not send this file.
+    /// The `stat` file of the whole store process. It is missing if the store's container runs the
+    /// launcher of release 0.5.
     process: Option<File>,
 }
 
@@ -210,7 +211,7 @@ mod tests {
         let mut cat = Command::new("cat");
         let cat = cat.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut cat = cat.spawn().unwrap();
-        // The echo shows that the program has started.
+        // Wait for `cat` to echo a byte, which shows that it has started.
         cat.stdin.as_mut().unwrap().write_all(b"x").unwrap();
         cat.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
         let pid = cat.id().cast_signed();

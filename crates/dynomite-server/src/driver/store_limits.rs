@@ -1,5 +1,5 @@
-//! Reads the store's client limits, such as `maxclients`, and lifts them in the store, so that only
-//! the engine enforces them.
+//! Reads the store's limits on clients, such as `maxclients`, and lifts them in the store. The
+//! engine enforces these limits on its own clients instead.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,10 +16,12 @@ use crate::driver_event::{DriverEvent, EventSender};
 use crate::limits::STORE_LIMITS_INTERVAL;
 use crate::socket::{AsyncSocket, Socket};
 
-/// The settings that a store has rejected on one connection. They are not sent again.
+/// The `CONFIG SET` settings with which the engine has tried to lift a limit, and which the store
+/// has rejected. They are not sent again on the same connection.
 pub(super) type RejectedLifts = BTreeMap<&'static str, String>;
 
-/// Returns `None` if the store does not answer `CONFIG GET` now, as during a long script.
+/// Reads the store's limits on clients, lifts them in the store, and returns them for the engine to
+/// enforce. Returns `None` if the store refuses `CONFIG GET` for now, as during a long script.
 pub(super) async fn take_over(
     store: &AsyncSocket,
     rejected: &mut RejectedLifts,
@@ -80,8 +82,9 @@ async fn watch_connection(
     let mut last = None;
     loop {
         if let Some(limits) = take_over(&store, &mut rejected).await? {
-            // A new link to the store also reports limits, which may overwrite these. So send them
-            // even if they are unchanged, unless the engine is idle.
+            // Send the limits to the IO loop even if they are unchanged, unless the engine is idle.
+            // Each new connection to the store also reports limits, which may have overwritten
+            // these.
             if last.replace(limits) != Some(limits) || !polls.is_idle() {
                 events.send(DriverEvent::StoreLimits(limits)).await;
             }

@@ -1,4 +1,4 @@
-//! The threads that run the event loop. All threads run the same loop, and any thread serves any
+//! Runs the IO loop on several threads. All threads run the same loop, and any thread serves any
 //! socket.
 //!
 //! ```text
@@ -6,10 +6,10 @@
 //!   without it:      poll         read                    write
 //! ```
 //!
-//! One lock guards the driver and its engine, so the engine sees one event after the other. A
-//! thread releases the lock for system calls and TLS, which take most of the time. Only one thread
-//! polls at a time. Any other idle thread sleeps until a thread starts to read or write, and wakes
-//! it to help.
+//! One lock guards the loop's state (`Driver`) and the `Engine` in it, so the engine sees one event
+//! after the other. A thread releases the lock for system calls and TLS, which take most of the
+//! time. Only one thread polls at a time, and the other idle threads sleep. A thread that starts to
+//! read or write wakes a sleeping thread to help.
 
 use std::io;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError, TryLockError};
@@ -40,7 +40,8 @@ pub(super) fn serve(driver: Driver, poll: Poll, count: ThreadCount) -> io::Resul
         work: (0..most).map(|_| Condvar::new()).collect(),
     };
     std::thread::scope(|scope| {
-        // If a thread cannot be started, dropping this worker stops the other threads.
+        // Create this thread's worker first. If another thread cannot be started, dropping this
+        // worker then stops the threads that are already running.
         let first = Worker::new(shared, 0);
         let start = |number| {
             let thread = std::thread::Builder::new().name(format!("serve-{number}"));
@@ -67,7 +68,7 @@ struct Shared {
 
 struct State {
     driver: Driver,
-    /// `None` while a thread polls.
+    /// The mio poller. `None` while a thread has taken it to poll.
     poll: Option<Poll>,
     count: ThreadCount,
     ticks: Ticks,
@@ -78,7 +79,7 @@ struct State {
 type Locked<'a> = MutexGuard<'a, State>;
 
 enum End {
-    /// The driver has stopped, or another thread has exited.
+    /// The IO loop has finished after a signal, or another thread has exited.
     Stopped,
     Failed(io::Error),
 }
@@ -116,14 +117,14 @@ impl Shared {
 
     fn sleep<'a>(&self, mut state: Locked<'a>, thread: u8) -> Result<Locked<'a>, End> {
         if state.poll.is_some() {
-            // No thread is polling, and all threads that should serve may be asleep. Wake one of
-            // them.
+            // Wake another thread before sleeping, because no thread is polling, and all threads
+            // that should serve may be asleep.
             self.wake(state.call());
         }
         state.sleepers.note_asleep(thread);
         let work = &self.work[usize::from(thread)];
-        // Wake up when deferred messages are due, because the polling thread may have set its
-        // timeout before they were deferred.
+        // Sleep only until the engine's batched messages are due. The polling thread may not wake
+        // up in time, because it may have set its timeout before those messages were batched.
         let woken = match state.driver.deferral().filter(|_| state.count.wanted() > 1) {
             Some(time) => work.wait_timeout(state, time).ok().map(|it| it.0),
             None => work.wait(state).ok(),
@@ -159,7 +160,8 @@ impl State {
         self.count.wanted() == 1 && self.sleepers.count() + 1 == usize::from(self.count.most())
     }
 
-    /// How many of the queued sockets one thread takes.
+    /// How many of the `queued` sockets one thread serves, so that the work is spread over the
+    /// active threads.
     fn share(&self, queued: usize) -> usize {
         let share = queued.div_ceil(self.count.wanted().into());
         queued.min(share.clamp(LEAST_SHARE, EVENTS_PER_TURN))
@@ -200,8 +202,8 @@ impl<'a> Worker<'a> {
 
     fn turn(&mut self, mut state: Locked<'a>) -> Result<Locked<'a>, End> {
         state = self.read(state)?;
-        // Tick after reading. A process that was suspended must see its peers' messages first, or
-        // it would consider the peers unresponsive.
+        // Run the engine's timer tick only after reading. A process that was suspended must see its
+        // peers' messages first, or it would consider the peers unresponsive.
         let now = Instant::now();
         let is_shared = state.count.wanted() > 1;
         if state.ticks.take(now, is_shared) {
@@ -210,8 +212,8 @@ impl<'a> Worker<'a> {
         }
         state.driver.send_deferred();
         state.driver.carry_out();
-        // Write only to the sockets that are queued now. If newly queued writes were included, this
-        // loop could starve the reads of a busy link.
+        // Write only to the sockets that are queued now. If newly queued writes were included, a
+        // busy connection could keep this loop running and starve the reads.
         let mut left = state.driver.connections.queued_to_write();
         while left > 0 {
             let share = state.share(left);
@@ -242,8 +244,8 @@ impl<'a> Worker<'a> {
         Ok(state)
     }
 
-    /// Writes to `share` sockets, then carries out the engine's outputs, because completed writes
-    /// may cause new ones.
+    /// Writes to up to `share` sockets. Then carries out the engine's outputs, because a completed
+    /// write may make the engine produce more outputs.
     fn write(&mut self, mut state: Locked<'a>, share: usize) -> Result<Locked<'a>, End> {
         for _ in 0..share {
             self.writes.extend(state.driver.connections.begin_write());
@@ -261,8 +263,9 @@ impl<'a> Worker<'a> {
         Ok(state)
     }
 
-    /// Polls, or sleeps. A thread never sleeps while there is work and another thread polls,
-    /// because that poll may block until the next tick.
+    /// Polls for socket events, or sleeps if another thread is polling or this thread is not
+    /// needed. If sockets are queued while another thread polls, returns at once instead, because
+    /// that poll may block until the next timer tick.
     fn wait(&mut self, mut state: Locked<'a>) -> Result<Locked<'a>, End> {
         let connections = &state.driver.connections;
         let has_work = connections.queued_to_read() + connections.queued_to_write() > 0;
@@ -274,8 +277,8 @@ impl<'a> Worker<'a> {
             return self.shared.sleep(state, self.number);
         };
         let engine = &state.driver.engine;
-        // Postpone a tick only with a single thread. Another thread could start new work while this
-        // thread is blocked in the poll.
+        // Sleep past the next timer tick only if a single thread is serving. With several threads,
+        // another thread could start new work while this thread is blocked in the poll.
         let postpones = state.has_one_thread() && engine.may_postpone_tick();
         let slack =
             MAX_TICK_DELAY * u32::from(engine.expects_heartbeat()) + TICK * u32::from(postpones);
@@ -287,7 +290,8 @@ impl<'a> Worker<'a> {
         let mut polled = Ok(());
         state = self.shared.unlocked(state, || {
             polled = poll.poll(&mut self.ready, Some(wait));
-            // Suspending and resuming the process (SIGSTOP, SIGCONT) interrupts the poll.
+            // Poll again after an interruption, which happens when the process is suspended and
+            // resumed (SIGSTOP, SIGCONT).
             while matches!(&polled, Err(error) if error.kind() == io::ErrorKind::Interrupted) {
                 polled = poll.poll(&mut self.ready, Some(Duration::ZERO));
             }

@@ -1,14 +1,15 @@
-//! When the engine gets its next tick.
+//! Schedules the engine's timer ticks.
 //!
-//! The engine counts ticks to detect unresponsive peers. So it must get no further ticks while a
-//! stalled thread holds input that has arrived but that the engine has not seen.
+//! The engine detects an unresponsive peer by counting ticks without a message from it. A stalled
+//! thread may hold messages that the engine has not seen yet. So the ticks pause while a thread is
+//! stalled, or healthy peers would look unresponsive.
 
 use std::time::{Duration, Instant};
 
 use dynomite_engine::limits::{MAX_POSTPONED_TICK_AGE, TICK};
 
-/// The tick after a postponed tick may happen this much early, so that it stays aligned with the
-/// leader's heartbeat.
+/// How early a tick may run if the previous tick was postponed. This keeps the ticks aligned with
+/// the leader's heartbeat.
 const EARLY_TICK_MARGIN: Duration = Duration::from_millis(10);
 
 pub(super) struct Ticks {
@@ -55,8 +56,8 @@ impl Ticks {
         self.stalled + self.working > 0
     }
 
-    /// Whether to run a tick now that the thread has deliberately slept through. The later ticks
-    /// keep their schedule.
+    /// Whether to make up for a tick that the thread has deliberately slept through. The later
+    /// ticks keep their schedule.
     pub(super) fn take_postponed(&mut self, now: Instant) -> bool {
         let is_due = (self.next..self.next + MAX_POSTPONED_TICK_AGE).contains(&now);
         if is_due {
@@ -68,13 +69,13 @@ impl Ticks {
         is_due
     }
 
-    /// Whether to tick now. `is_shared`: several threads serve.
+    /// Whether to run a tick now. `is_shared` is true if several threads are serving.
     pub(super) fn take(&mut self, now: Instant, is_shared: bool) -> bool {
         if now < self.next {
             return false;
         }
-        // After the whole process was suspended, this thread has read only its share of the
-        // sockets. Skip one tick, so that the others are read first.
+        // Skip one tick after the whole process was suspended, because this thread has read only
+        // its share of the sockets. The engine must see the messages on the other sockets first.
         let was_paused = is_shared && now > self.next + TICK && !self.was_put_off;
         self.was_put_off = was_paused;
         self.next = now + TICK;

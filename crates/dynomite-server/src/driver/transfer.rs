@@ -1,5 +1,5 @@
-//! Socket reads and writes, including TLS. They do not need the driver's lock, so several threads
-//! run them at once.
+//! Reads from and writes to sockets, including TLS. This work does not need the IO loop's lock, so
+//! several threads do it at once.
 
 use std::collections::VecDeque;
 use std::io::{self, BufRead as _, IoSlice, Read as _, Write};
@@ -21,7 +21,8 @@ pub(super) struct Reading {
     pub(super) is_first: bool,
     /// The most bytes to read.
     pub(super) room: usize,
-    /// Whether the other side is a follower's store, which replicates from this engine.
+    /// Whether the other side is this node's own store, which on a follower replicates from the
+    /// engine.
     pub(super) is_feed: bool,
     pub(super) arrival: io::Result<Arrival>,
 }
@@ -37,19 +38,21 @@ pub(super) struct Arrival {
 }
 
 impl Reading {
-    /// Reads through `scratch`, so that thousands of idle connections hold no read buffers.
+    /// Reads into the thread's shared buffer `scratch`, so that thousands of idle connections need
+    /// no read buffers of their own.
     pub(super) fn run(&mut self, scratch: &mut [u8]) {
         self.arrival = self.stream.read(&mut scratch[..self.room]);
-        // Send the TCP ACK at once. A store that resumes its replication leaves Nagle's algorithm
-        // on. It would hold back its next replication offset, for which a client waits, until this
-        // segment is acknowledged.
+        // Send the TCP ACK to a replicating store at once. After a partial resync, the store leaves
+        // Nagle's algorithm on. It would then delay its next `REPLCONF ACK` until this TCP ACK
+        // arrives, and a client may be waiting for that `REPLCONF ACK`.
         if self.is_feed {
             self.stream.socket.acknowledge();
         }
     }
 }
 
-/// Writes to a socket until it is full or nothing is left.
+/// A pending write that a thread performs without the lock. It writes until the socket is full or
+/// no bytes are left.
 pub(super) struct Writing {
     pub(super) stream: Stream,
     pub(super) unwritten: VecDeque<Bytes>,
@@ -75,14 +78,18 @@ impl Writing {
         };
     }
 
-    /// `None` when nothing is left. New bytes are encrypted only after the earlier TLS records were
-    /// sent. Unsent bytes thus stay in `unwritten`, where the engine can account for a slow reader.
+    /// Writes once, and returns how many bytes of `unwritten` were consumed, or `None` if nothing
+    /// is left to write.
+    ///
+    /// New bytes are encrypted only after the earlier TLS records were sent. Unsent bytes thus stay in
+    /// `unwritten`, where the engine can count them to detect a slow reader.
     fn write_once(&mut self) -> io::Result<Option<usize>> {
         let (unwritten, mut socket) = (&mut self.unwritten, &*self.stream.socket);
         match &mut self.stream.tls {
             Some(tls) if tls.wants_write() => tls.write_tls(&mut socket).map(|_| Some(0)),
             Some(tls) if unwritten.is_empty() && self.is_last => {
-                // Repeated calls are harmless: only the first call queues a record.
+                // Calling this repeatedly is harmless, because only the first call queues a
+                // `close_notify`.
                 tls.send_close_notify();
                 Ok(tls.wants_write().then_some(0))
             }
