@@ -1,4 +1,4 @@
-//! The CPU time that a program or the whole machine has used, as Linux counts it.
+//! Measures the CPU time that a program or the whole machine has used, as Linux counts it.
 
 use std::fs;
 use std::process::Child;
@@ -20,7 +20,8 @@ pub(crate) fn until_exit(child: &Child) -> Option<Duration> {
     let keep_entry = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
     waitid(WaitId::Pid(Pid::from_child(child)), keep_entry).ok()?;
     let stat = fs::read_to_string(format!("/proc/{}/stat", child.id())).ok()?;
-    // The program's name may have spaces. The four times are fields 14 to 17.
+    // Parse from the closing parenthesis on, because the program's name before it may contain
+    // spaces. The four CPU times are fields 14 to 17 of the line.
     let (_, fields) = stat.rsplit_once(')')?;
     Some(sum(fields.split_whitespace().skip(11).take(4)))
 }

@@ -1,5 +1,6 @@
-//! Progress reporting for terminals and logs. A command consists of named stages, each with a
-//! spinner or bar, and ends with a table of their durations.
+//! Reports a command's progress on a terminal or in a log. A command consists of named steps,
+//! called stages. Each stage has a spinner or a progress bar, and the command ends with a table of
+//! the stages' durations.
 
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
@@ -14,7 +15,7 @@ use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 /// How often a spinner turns on a terminal.
 const SPINNER_INTERVAL: Duration = Duration::from_millis(120);
 
-/// After this long without output, the log gets a line that the stage is still running.
+/// When a stage has printed nothing for this long, a "still running" line is logged.
 const STILL_RUNNING_LOG_INTERVAL: Duration = Duration::from_secs(25);
 
 /// All progress bars on the terminal. There may be several, because stages can run in parallel.
@@ -64,7 +65,7 @@ impl Default for Stages {
 }
 
 impl Stages {
-    /// Starts the clock of the whole command.
+    /// Creates an empty list of stages, and starts to measure the duration of the whole command.
     pub fn new() -> Self {
         Self {
             begun: Instant::now(),
@@ -127,7 +128,7 @@ impl Stages {
         self.ended.iter().map(|ended| ended.processor).sum()
     }
 
-    /// Adds the stages of work that ran in parallel.
+    /// Adds the stages of `other`, which has recorded work that ran in parallel.
     pub fn absorb(&mut self, other: Self) {
         self.ended.extend(other.ended);
         self.left_out.extend(other.left_out);
@@ -242,14 +243,16 @@ impl Stage {
         }
     }
 
-    /// Shows `message` on a terminal, in place of the previous one. This is meant for the many
-    /// lines that another program prints. A log only gets the newest line now and then.
+    /// Shows `message` on a terminal, in place of the previous message. Use this for the many lines
+    /// that another program prints. In a log, only the newest message appears, as part of the
+    /// "still running" line.
     pub fn live(&self, message: &str) {
         self.remember(|latest| message.clone_into(&mut latest.message));
         self.bar.set_message(message.to_owned());
     }
 
-    /// Shows `position` of `length` as a bar; a log gets it now and then.
+    /// Shows a progress bar at `position` out of `length`. In a log, the numbers appear in the
+    /// "still running" line.
     pub fn progress(&self, position: u64, length: u64) {
         self.remember(|latest| latest.position = Some((position, length)));
         if self.bar.length() != Some(length) {

@@ -1,4 +1,5 @@
-//! Releases of the stores that run directly on this machine, for tests without a cluster.
+//! Downloads releases of Redis, Valkey and the other stores, and runs them directly on this machine
+//! for tests without a cluster.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,9 +12,9 @@ use crate::prebuilt::{self, Package, PackageSet, VALKEY, VALKEY_WITH_LIBRARIES};
 use crate::process;
 use crate::stage::Stages;
 
-/// The ends of the supported range: the newest and the oldest release of each vendor. The list also
-/// has the release from which a test upgrades a ring to the newest Redis. Valkey 8 is not listed,
-/// because it comes from its image.
+/// The newest and the oldest supported release of Redis and of Valkey. Valkey 8 is left out,
+/// because it is taken from its container image. The list also has the Redis release from which a
+/// test upgrades a ring to the newest Redis.
 const ENDS: &[PackageSet] = &[
     PackageSet {
         name: "redis",
@@ -78,17 +79,18 @@ const BETWEEN: &[PackageSet] = &[
     },
 ];
 
-/// The servers for tests, each with `redis-cli` or `memccapable` beside it.
+/// The paths of the store servers that tests run. Each server has its client, `redis-cli` or
+/// `memccapable`, in the same directory.
 pub struct StoreServers {
     /// The releases of Redis and Valkey: the default store first, then the newest and oldest
     /// supported releases.
     pub releases: Vec<PathBuf>,
-    /// The servers and tools for particular tests, each with the environment variable that passes
-    /// its path.
+    /// The servers and tools that only some tests need. Each comes with the name of the environment
+    /// variable in which the tests find its path.
     pub named: Vec<(&'static str, PathBuf)>,
 }
 
-/// A Valkey or Redis that needs no image.
+/// The paths of a Valkey or Redis server and of its client, which run without a container image.
 pub struct PlainStore {
     pub server: PathBuf,
     pub client: PathBuf,
@@ -136,7 +138,8 @@ pub fn servers(all: bool, stages: &mut Stages) -> Result<StoreServers> {
     Ok(StoreServers { releases, named })
 }
 
-/// The server of a release. It runs with the libraries of the image in `root`, so nothing is installed.
+/// Fetches a release, and returns the path of its server. The server runs with the shared libraries
+/// of the unpacked container image in `root`, so that no library has to be installed.
 fn server(release: &PackageSet, root: &Path, stages: &mut Stages) -> Result<PathBuf> {
     let (programs, name) = (release.ensure(stages)?, release.name);
     let directory = root.join(format!("{name}-{}", release.version));

@@ -1,4 +1,5 @@
-//! The distribution's programs that other modules call, installed where that is possible.
+//! Checks that the system programs which other modules call are present, and installs the missing
+//! ones with apt if possible.
 
 use std::process::Command;
 
@@ -88,14 +89,14 @@ fn by_hand(needs: &[NeededProgram]) -> String {
 /// Installs the packages of `needs` with apt.
 pub fn install(needs: &[NeededProgram], stage: &Stage) -> Result<()> {
     check_installable(needs)?;
-    // apt fails while another apt runs, and stages run in parallel.
+    // Take a lock, because stages run in parallel and apt fails while another apt runs.
     let _lock = crate::workspace::lock("apt.lock", stage)?;
     stage.note(&format!("installing {}", purposes(needs)));
     let packages: Vec<_> = needs.iter().map(|need| need.package).collect();
     let arguments = ["install", "-y", "--no-install-recommends"];
     let install = || apt(arguments.iter().chain(&packages));
     let installed = install().or_else(|_| {
-        // A fresh machine has no package lists.
+        // Update the package lists and retry, because a fresh machine has no lists yet.
         stage.note("fetching the package lists first");
         apt(["update"].iter())?;
         install()

@@ -1,4 +1,5 @@
-//! Where the repository, its build output and the cache are, whatever directory a command was started in.
+//! Finds the repository, its build output and the download cache, regardless of the working
+//! directory.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -33,8 +34,8 @@ pub fn target() -> PathBuf {
 /// The path of this program, for starting it again.
 pub fn this_program() -> Result<PathBuf> {
     let path = std::env::current_exe()?;
-    // Linux appends " (deleted)" if a build has replaced the file since the start. The new file
-    // works just as well.
+    // Remove the suffix " (deleted)", which Linux appends if a build has replaced the executable
+    // since it started. The new executable works just as well.
     let name = path.to_string_lossy();
     Ok(PathBuf::from(name.trim_end_matches(" (deleted)")))
 }

@@ -14,9 +14,9 @@ const PROGRAM: &str = "dynomite-bench";
 /// The name of the cluster that `bench rings` creates for itself, and of its namespace. Removing a
 /// whole cluster afterwards is faster than deleting its rings.
 const RINGS: &str = "bench-rings";
-/// The components that `bench rings` stops. The benchmark simulates the first two itself, because
-/// the real ones would act on pods that no kubelet runs. The proxies would waste CPU time on the
-/// rules of thousands of unused Services.
+/// The Kubernetes components that `bench rings` stops. The benchmark simulates the controller
+/// manager and the scheduler, because the real ones would act on pods that no kubelet runs. The
+/// kube-proxies would waste CPU time on the rules of thousands of unused Services.
 const STOPPED: [&str; 5] = [
     "kube-controller-manager",
     "kube-scheduler",
@@ -91,7 +91,8 @@ fn prepare_for_rings(cluster: &RunningCluster, stage: &Stage) -> Result<()> {
     process::run(apply.arg(workspace::root().join("crds")), stage)?;
     for line in [
         format!("create namespace {RINGS}"),
-        // Pods need this account, which the controller manager creates.
+        // Wait for the default ServiceAccount, because pods need it and the controller manager,
+        // which creates it, is stopped next.
         format!("wait --for=create serviceaccount/default --timeout=60s --namespace {RINGS}"),
     ] {
         process::run(cluster.kubectl().args(line.split(' ')), stage)?;

@@ -1,4 +1,4 @@
-//! `cargo xtask book`: the manual as a site with search.
+//! `cargo xtask book`: builds the manual into a searchable website.
 
 use std::path::PathBuf;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! The custom resource definitions and the reference pages, generated from the code.
+//! Generates the custom resource definitions and the manual's reference pages from the code.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -38,8 +38,8 @@ pub(crate) fn generate(stage: &Stage) -> Result<BTreeMap<PathBuf, String>> {
     let program = workspace::target().join("debug/examples/print-crds");
     let printed = process::read(&mut Command::new(&program))?;
     let json = process::read(Command::new(&program).arg("--json"))?;
-    // The chart's copy is not in `templates`, where Helm would read braces in a description as a
-    // template.
+    // Keep the chart's copy of the CRDs outside `templates`, because there Helm would treat braces
+    // in a field's description as template syntax.
     let directories =
         ["crds", "charts/dynomite-operator/files/crds"].map(|it| workspace::root().join(it));
     let documents = documents(&printed)?;
@@ -54,7 +54,7 @@ pub(crate) fn generate(stage: &Stage) -> Result<BTreeMap<PathBuf, String>> {
         .collect())
 }
 
-/// Splits a YAML stream and names each document by its metadata.
+/// Splits a YAML stream into documents, and returns each with its `metadata.name`.
 fn documents(stream: &str) -> Result<Vec<(String, String)>> {
     stream
         .split("---\n")

@@ -1,4 +1,4 @@
-//! Third-party packages that are fetched once into the cache.
+//! Downloads third-party packages once, and keeps them in the cache directory.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,9 +9,11 @@ use anyhow::{Context, Result};
 use crate::stage::Stage;
 use crate::{filesystem, image, process, workspace};
 
-/// A directory for `PYTHONPATH` with the packages that `pinned` lists, one on each line.
+/// Installs the Python packages that `pinned` lists, one on each line, and returns their directory
+/// for use in `PYTHONPATH`.
 pub(crate) fn python_packages(name: &str, pinned: &str, stage: &Stage) -> Result<PathBuf> {
-    // Some of the packages are compiled for one version of Python.
+    // Include Python's version in the cache key, because some of the packages are compiled for one
+    // version.
     let python = process::read(Command::new("python3").arg("--version"))?;
     let digest = image::sha256_digits(format!("{pinned}{python}").as_bytes());
     let packages = workspace::cache().join(format!("tools/{name}-{}", &digest[..16]));
@@ -38,8 +40,8 @@ pub(crate) fn python_packages(name: &str, pinned: &str, stage: &Stage) -> Result
     Ok(packages)
 }
 
-/// Fetches into a temporary directory first, so that an interrupted fetch leaves nothing
-/// at `to`.
+/// Runs a download `command` that fills the directory `partial(to)`, and then renames that
+/// directory to `to`. So an interrupted download leaves nothing at `to`.
 pub(crate) fn fetch(to: &Path, from: &str, command: &mut Command, stage: &Stage) -> Result<()> {
     let partial = partial(to);
     filesystem::empty_directory(&partial)?;

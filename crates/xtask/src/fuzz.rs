@@ -55,7 +55,8 @@ fn build(stage: &Stage) -> Result<()> {
 
 fn fuzzer(target: &str) -> Command {
     let mut command = Command::new(workspace::target().join("debug/examples/fuzzer"));
-    // An input also fails if it takes 30 seconds, or uses more than 2 GiB of memory.
+    // Fail an input that takes 30 seconds. By default, libFuzzer also fails an input that uses more
+    // than 2 GiB of memory.
     command
         .env("DYNOMITE_FUZZ_TARGET", target)
         .arg("-timeout=30");
@@ -87,8 +88,8 @@ fn fuzz(target: &str, minutes: u16, stage: &Stage) -> Result<()> {
             .env("RUST_BACKTRACE", "0")
             .arg(format!("-max_total_time={}", u32::from(minutes) * 60))
             .arg(format!("-exact_artifact_path={}", failure.display()))
-            // Keep all seed inputs. libFuzzer would drop recorded messages that cover the same code
-            // path, although their mutations reach different paths.
+            // Keep all seed inputs. Otherwise libFuzzer would drop seeds that cover the same code
+            // path, although mutations of those seeds reach different paths.
             .arg("-keep_seed=1")
             .args(["-print_funcs=0", "-report_slow_units=30"])
             .arg(&corpus),

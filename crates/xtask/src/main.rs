@@ -1,4 +1,5 @@
-//! The command line of all automation. In reading order:
+//! Implements `cargo xtask`, which runs all automation of the repository. The modules, in reading
+//! order:
 //!
 //! - `demo`: from nothing to a ring that survives faults
 //! - `suite`: `cargo xtask test` and `chaos`
@@ -97,7 +98,7 @@ fn main() -> ExitCode {
     match run(Arguments::parse().command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            // Every error says what to do about it; a backtrace would only bury that.
+            // Print no backtrace, because it would bury the error's advice on what to do.
             eprintln!("error: {error:#}");
             ExitCode::FAILURE
         }

@@ -1,4 +1,4 @@
-//! The operator as plain manifests, rendered from its chart for people without Helm.
+//! Renders the operator's Helm chart into plain Kubernetes manifests, for people without Helm.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -8,7 +8,7 @@ use anyhow::Result;
 use crate::stage::Stages;
 use crate::{cluster, crds, process, workspace};
 
-/// Precedes the rendered chart. It creates the namespace, as Helm would.
+/// The YAML that precedes the rendered chart. It creates the operator's namespace, as Helm would.
 const HEADER: &str = "\
 # The operator for all namespaces, without Helm. Generated from
 # charts/dynomite-operator; the image has to be yours (`cargo xtask images`).

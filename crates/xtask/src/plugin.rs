@@ -1,4 +1,4 @@
-//! The kubectl plugin of the development build, for the demo and the cluster tests.
+//! Builds the kubectl plugin in debug mode, for the demo and the cluster tests.
 
 use std::path::PathBuf;
 

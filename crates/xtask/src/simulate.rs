@@ -1,5 +1,5 @@
-//! `cargo xtask simulate`: runs the fault generator and the two quick test harnesses with new
-//! random seeds.
+//! `cargo xtask simulate`: looks for bugs by running the simulations with new random seeds. It runs
+//! two quick sets of seeded tests (the "harnesses"), and then the fault generator `dynomite-sim`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -16,18 +16,19 @@ use crate::{process, suite, workspace};
 const PROFILE: &str = "simulation";
 /// All builds select the same packages, so that they share their compiled libraries.
 const PACKAGES: [&str; 4] = ["-p", "dynomite-sim", "-p", "dynomite-order"];
-/// Each harness gets `1 / SHARE` of the total time.
+/// Each of the two sets of seeded tests gets `1 / SHARE` of the total time. The fault generator
+/// gets the rest.
 const SHARE: u32 = 8;
-/// The distance between the first seeds of two rounds. No test uses more seeds than this in one
-/// round. In the ring's harness, the length of a fault schedule also depends on which thousand its
-/// seed is in.
+/// How much the first seed increases from one round of tests to the next. No test uses more seeds
+/// than this in one round, so no seed is repeated. In the tests of whole rings, the number of
+/// faults in a run also depends on `seed / 1000`.
 const ROUND: u64 = 1000;
 
-/// The tests of a harness that take their seeds from the environment.
+/// A set of simulation tests that read their first random seed from an environment variable.
 struct Harness {
     name: &'static str,
-    /// The arguments of `cargo test` that select the harness' test program, and the package name
-    /// for the printed replay command.
+    /// The arguments of `cargo test` that select the test binary. `package` is its package, which
+    /// is needed to print the command that replays a failure.
     target: &'static [&'static str],
     package: &'static str,
     filters: &'static [&'static str],
@@ -70,8 +71,8 @@ pub(crate) fn run(arguments: &SimulateArguments) -> Result<()> {
     simulate(arguments.minutes, seed, &mut Stages::new())
 }
 
-/// Runs all harnesses and the generator even if one of them fails, and reports the failure at the
-/// end.
+/// Runs both sets of seeded tests and the fault generator. Continues after a failure, and returns
+/// an error at the end.
 pub(crate) fn simulate(minutes: u32, seed: u64, stages: &mut Stages) -> Result<()> {
     let checker = checker::ensure(stages)?;
     stages.run("build the simulation", |stage| {
@@ -117,7 +118,8 @@ fn cargo_test() -> Command {
     cargo
 }
 
-/// Cargo builds this program together with its package's tests.
+/// The path of the fault generator, `dynomite-sim`. It needs no build step of its own, because
+/// cargo builds it together with its package's tests.
 fn generator() -> PathBuf {
     workspace::target().join(PROFILE).join("dynomite-sim")
 }

@@ -1,4 +1,4 @@
-//! `cargo xtask size`: the Rust lines outside tests of each crate, and the words of `docs/`.
+//! `cargo xtask size`: counts each crate's lines of Rust outside tests, and the words in `docs/`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -21,8 +21,8 @@ struct RepositorySize {
 pub(crate) fn run(commit: Option<&str>) -> Result<()> {
     let mut columns = Vec::new();
     if let Some(commit) = commit {
-        // Resolve the commit to its id: checkouts are cached by name, and a name such as HEAD
-        // changes its meaning.
+        // Resolve the name to a commit ID, because checkouts are cached by name, and a name such as
+        // HEAD points to different commits over time.
         let mut git = Command::new("git");
         git.current_dir(workspace::root()).args([
             "rev-parse",
@@ -50,7 +50,7 @@ fn measure(root: &Path) -> Result<RepositorySize> {
     Ok(RepositorySize { lines, words })
 }
 
-/// Comments and empty lines do not count. Nor do test modules, whether inline or in files of their own.
+/// Counts each crate's lines of code. Comments, empty lines and test modules are not counted.
 fn lines_by_crate(sources: &[Source]) -> BTreeMap<String, usize> {
     let mut lines = BTreeMap::new();
     for source in rust_source::outside_tests(sources) {

@@ -1,5 +1,5 @@
-//! Third-party object storage on loopback, for tests and measurements. Each service is
-//! fetched once into the cache.
+//! Runs third-party object storage servers on the loopback interface, for tests and benchmarks.
+//! Each server is downloaded once into the cache.
 
 use std::fs;
 use std::net::{Ipv4Addr, TcpStream};
@@ -16,14 +16,14 @@ use crate::process::BackgroundProcess;
 use crate::stage::{Stage, Stages};
 use crate::{filesystem, image, process, workspace};
 
-/// Azure's own emulator.
+/// The version of Azurite, Microsoft's emulator of Azure Storage.
 const AZURITE: &str = "3.38.0";
-/// Emulates Google's storage by its JSON API. The XML API supports only get, list and
-/// delete.
+/// The version of fake-gcs-server, which emulates the JSON API of Google Cloud Storage. Its
+/// emulation of the XML API supports only get, list and delete.
 const FAKE_GCS: &str = "1.56.1";
 /// The Python packages of moto, which emulates Amazon's S3 and STS, each with its version.
 const MOTO: &str = include_str!("storage_services/moto.txt");
-/// How long a service may take until it listens.
+/// The timeout for a storage server to start listening.
 const START_TIMEOUT: Duration = Duration::from_mins(1);
 /// The S3 server's credentials, which the tests know too.
 pub(crate) const ACCESS_KEY: &str = "AKIDEXAMPLE";
@@ -33,7 +33,7 @@ pub(crate) const SECRET_KEY: &str = "canary-secret-of-services";
 pub(crate) struct Service {
     process: BackgroundProcess,
     directory: PathBuf,
-    /// Environment variables for the tests.
+    /// The environment variables that tell the tests how to reach this server.
     pub(crate) environment: Vec<(&'static str, String)>,
 }
 
@@ -117,7 +117,8 @@ pub(crate) fn seaweedfs(stage: &Stage) -> Result<Service> {
         ("DYNOMITE_SERVICE_SEAWEEDFS", address(s3)),
         ("DYNOMITE_SERVICE_SEAWEEDFS_FILER", address(filer)),
     ];
-    // The filer listens before it has found its master; the S3 port opens last.
+    // Wait for both ports. The filer (the metadata server of SeaweedFS) listens before it has found
+    // its master, and the S3 port opens last.
     start(command, directory, &[filer, s3], environment)
 }
 
@@ -149,7 +150,8 @@ fn azurite(stage: &Stage) -> Result<Service> {
     start(command, directory, &[port], environment)
 }
 
-/// S3 over TLS, with STS for role credentials. Accounts are isolated from each other.
+/// Starts moto, which emulates S3 over TLS and issues role credentials through STS. Its AWS
+/// accounts are isolated from each other.
 fn moto(stage: &Stage) -> Result<Service> {
     needs(&["python3", "openssl"])?;
     let packages = downloads::python_packages("moto", MOTO, stage)?;
@@ -159,8 +161,8 @@ fn moto(stage: &Stage) -> Result<Service> {
     let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
     fs::write(&certificate, made.cert.pem())?;
     fs::write(&key, made.signing_key.serialize_pem())?;
-    // Google's service accounts sign with RSA, and our libraries cannot generate RSA
-    // keys.
+    // Generate an RSA key with openssl, because the tests of Google's service accounts need such a
+    // key and our libraries cannot generate it.
     let account = file("account.key");
     process::run(
         Command::new("openssl")
@@ -206,7 +208,8 @@ fn fake_gcs(stage: &Stage) -> Result<Service> {
     command
         .args(["-scheme", "http", "-backend", "memory"])
         .args(["-host", "127.0.0.1", "-port", &port.to_string()])
-        // No port in the host name: tests connect through a proxy that injects faults.
+        // Leave the port out of the public host name, because tests connect through a
+        // fault-injecting proxy on another port.
         .args(["-public-host", "127.0.0.1"]);
     let environment = vec![("DYNOMITE_SERVICE_FAKE_GCS", address(port))];
     start(command, directory, &[port], environment)

@@ -1,4 +1,5 @@
-//! `cargo xtask version`: the files that repeat the version of `Cargo.toml`, because their formats cannot refer to it.
+//! `cargo xtask version`: sets the version in `Cargo.toml`, and in the files that must repeat it
+//! because their formats cannot refer to `Cargo.toml`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -57,8 +58,8 @@ fn with_version(text: &str, mark: &str, version: &str) -> String {
     let mut result = parts.remove(0).to_owned();
     for part in parts {
         let rest = part.trim_start_matches(is_of_version);
-        // In `Cargo.toml`, a renamed third-party dependency matches the same text. Its version has
-        // fewer than three numbers, unlike ours.
+        // Replace only versions with three numbers. In `Cargo.toml`, the same text also precedes
+        // the version of a renamed third-party dependency, which has fewer numbers.
         let is_ours = part[..part.len() - rest.len()].matches('.').count() >= 2;
         result.extend(if is_ours {
             [mark, version, rest]

@@ -1,4 +1,4 @@
-//! The engine, for `cargo install`.
+//! The engine's `main`, repeated in this package so that one `cargo install` installs all programs.
 
 fn main() -> std::process::ExitCode {
     dynomite::main()

@@ -1,5 +1,5 @@
-//! Reads from the API server without kubectl. Each run of kubectl costs 0.1 s of CPU time, and
-//! waiting tests poll twice a second.
+//! Reads from the API server directly, to save CPU time. Each run of kubectl costs 0.1 s of CPU
+//! time, and waiting tests poll twice a second.
 
 use std::fs;
 use std::path::Path;
@@ -15,10 +15,11 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::CommandOutput;
 
-/// How long one answer may take.
+/// The timeout for one request to the API server.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A client with the certificate of a kubeconfig.
+/// An HTTPS client for the API server, which authenticates with the client certificate from a
+/// kubeconfig.
 struct Api {
     runtime: Runtime,
     client: Client,
@@ -36,7 +37,8 @@ impl Api {
         let mut identity = data("/users/0/user/client-certificate-data")?;
         identity.extend(data("/users/0/user/client-key-data")?);
         let authority = data("/clusters/0/cluster/certificate-authority-data")?;
-        // Another part of the program may have installed the provider already.
+        // Ignore the error, because another part of the program may have installed the TLS crypto
+        // provider already.
         let _ = dynomite_tls::provider().install_default();
         let client = Client::builder()
             .tls_certs_only([Certificate::from_pem(&authority)?])
@@ -71,8 +73,9 @@ impl Api {
     }
 }
 
-/// The API path that these kubectl arguments would read, if they get one of our own resources or
-/// list all of one kind.
+/// Translates the arguments of a `kubectl get` of Dynomite's custom resources into an API path. The
+/// arguments may name one object, or list all objects of one kind. Returns `None` for any other
+/// command.
 pub(crate) fn own_path(args: &[&str]) -> Option<String> {
     let (["get", what @ .., "-n", namespace] | ["-n", namespace, "get", what @ ..]) = args else {
         return None;
@@ -91,7 +94,8 @@ pub(crate) fn own_path(args: &[&str]) -> Option<String> {
     }
 }
 
-/// Does what `kubectl get --raw` does; `None` where the kubeconfig holds no certificate.
+/// Reads `path` from the API server, like `kubectl get --raw`. Returns `None` if the kubeconfig has
+/// no client certificate.
 pub(crate) fn get(kubeconfig: &Path, path: &str) -> Option<Result<CommandOutput>> {
     static API: OnceLock<Option<Api>> = OnceLock::new();
     let api = API.get_or_init(|| Api::new(kubeconfig).ok());

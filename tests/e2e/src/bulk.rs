@@ -1,5 +1,5 @@
-//! A large amount of incompressible data. Each value is derived from its key, so a reader can
-//! verify it without a copy.
+//! Writes and verifies a large amount of incompressible data. Each value is derived from its key,
+//! so a reader can verify it without a copy.
 
 use anyhow::{Context as _, Result, ensure};
 use redis::ConnectionLike;

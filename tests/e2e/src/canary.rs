@@ -1,5 +1,5 @@
-//! Checks for leaks: searches for marked keys, values and passwords in all places that can be read
-//! without the ring's credentials.
+//! Checks that no keys, values or passwords leak. Tests mark such data with a prefix. This module
+//! searches for the prefix in all places that can be read without the ring's credentials.
 
 use std::fs;
 use std::process::Command;
@@ -14,12 +14,13 @@ use crate::{TestCluster, harm, operator};
 /// similar places.
 pub const MARK: &str = "canary-";
 
-/// The label that the operator's pods and the nodes have.
+/// The label that both the operator's pods and the rings' pods have.
 const LABEL: &str = "app.kubernetes.io/name";
 /// The kinds of objects that a user with the `view` role can read.
 const KINDS: &str = "dyn,dynb,dynr,events,pods,configmaps,statefulsets,services";
 const STORE_LOG: &str = "the store's log of";
-/// The routes of port 8080 that have content.
+/// The HTTP paths on the pods' port 8080 (the port without TLS) whose responses are searched for
+/// leaks.
 const ROUTES: [&str; 10] = [
     "/startupz",
     "/readyz",
@@ -34,8 +35,9 @@ const ROUTES: [&str; 10] = [
 ];
 
 /// Checks that neither [`MARK`] nor one of the `secrets` has leaked. It searches the namespace's
-/// readable objects and the plugin's report. For the operator and each node, it also searches the
-/// pages of port 8080, the logs, the environments and the command lines.
+/// readable objects and the output of `kubectl dynomite report`. For the operator and each node, it
+/// also searches the responses on port 8080, the logs, the environment variables and the command
+/// lines.
 pub fn check(cluster: &TestCluster, namespace: &str, secrets: &[&str]) -> Result<()> {
     let mut places = vec![(KINDS.to_owned(), objects(cluster, namespace)?)];
     for namespace in [namespace, operator::NAMESPACE] {
@@ -61,8 +63,8 @@ pub fn check(cluster: &TestCluster, namespace: &str, secrets: &[&str]) -> Result
     }
     for (place, text) in places {
         ensure!(!text.is_empty(), "nothing was read of {place}");
-        // The store's own log lines may quote data. But our launcher writes to the same log, and
-        // its lines must not.
+        // In the store's log, check only the lines of our launcher, the process that starts the
+        // store. The store's own lines are allowed to quote data.
         let is_open =
             |line: &str| !place.starts_with(STORE_LOG) || line.contains("dynomite_sidecar");
         let line = text
@@ -77,8 +79,8 @@ pub fn check(cluster: &TestCluster, namespace: &str, secrets: &[&str]) -> Result
     Ok(())
 }
 
-/// The namespace's objects. Of a `DynomiteCluster` only the status is included, because the user
-/// wrote the rest.
+/// Returns the namespace's objects as text. For a `DynomiteCluster`, only the status is included,
+/// because the user wrote the rest.
 fn objects(cluster: &TestCluster, namespace: &str) -> Result<String> {
     let mut all = cluster.json(&["get", KINDS, "-n", namespace])?;
     for object in all["items"].as_array_mut().into_iter().flatten() {
@@ -135,14 +137,14 @@ fn processes(pod_uid: &str) -> Result<String> {
     let mut all = Vec::new();
     for pid in harm::all_processes(pod_uid)? {
         for file in ["environ", "cmdline"] {
-            // A process may exit while it is being read.
+            // Ignore read errors, because a process may exit while it is being read.
             all.extend(fs::read(format!("/proc/{pid}/{file}")).unwrap_or_default());
         }
     }
     Ok(String::from_utf8_lossy(&all).into_owned())
 }
 
-/// The content of the plugin's report.
+/// Runs `kubectl dynomite report`, and returns the contents of the archive that it writes.
 fn report(cluster: &TestCluster, namespace: &str, ring: &str) -> Result<String> {
     let archive = std::env::temp_dir().join(format!("report-{namespace}-{}", std::process::id()));
     let mut plugin = cluster.plugin(namespace)?;

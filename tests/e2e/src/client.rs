@@ -12,10 +12,11 @@ use redis::{
 use crate::dial::{Dial, Stream};
 use crate::wait_for;
 
-/// The entries of a Secret for applications.
+/// The entries of the Secret that the operator writes for applications, such as host, port,
+/// password and CA.
 pub type Binding = BTreeMap<String, String>;
 
-/// How long a connection, and an answer, may take.
+/// The timeout for connecting, and for each reply.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// A connection to `host:port`.
@@ -31,14 +32,14 @@ pub fn connect(target: &str) -> Result<Connection> {
     Ok(connection)
 }
 
-/// Retries a first connection. kube-proxy updates a Service's rules a moment after its endpoints
-/// change, so the Service may still refuse connections when the ring is Ready.
+/// Calls `connect` until it succeeds or times out. A Service may still refuse connections when the
+/// ring is Ready, because kube-proxy updates its rules a moment after the endpoints change.
 pub fn once_routed<T>(target: &str, connect: impl Fn(&str) -> Result<T>) -> Result<T> {
     wait_for(target, 3 * REQUEST_TIMEOUT, || connect(target).map(Ok))
 }
 
-/// A connection to `host:port`. With a `binding`, it uses the TLS settings and the password in that
-/// Secret.
+/// Connects to `host:port`. If `binding` is given, uses the TLS settings and the password from
+/// those Secret entries.
 pub fn connect_by(
     target: &str,
     binding: Option<&Binding>,

@@ -1,4 +1,5 @@
-//! The cluster under test, reached as its users reach it: with kubectl and helm.
+//! Gives tests access to the Kubernetes cluster in the way that users have it: with kubectl and
+//! helm.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -10,7 +11,8 @@ use serde_json::Value;
 
 use crate::{api, wait_for};
 
-/// The cluster, as `cargo xtask test` describes it in the environment.
+/// The Kubernetes cluster under test. `cargo xtask test` passes its details in environment
+/// variables.
 #[derive(Clone, Debug)]
 pub struct TestCluster {
     kubeconfig: PathBuf,
@@ -29,10 +31,10 @@ pub struct CommandOutput {
 }
 
 impl TestCluster {
-    /// Reads the environment.
+    /// Reads the cluster's details from the environment variables.
     ///
     /// # Errors
-    /// When a variable is missing: the tests are run by `cargo xtask test`.
+    /// If a variable is missing, because the tests were not started by `cargo xtask test`.
     pub fn from_env() -> Result<Self> {
         Ok(Self {
             kubeconfig: variable("DYNOMITE_E2E_KUBECONFIG")?.into(),
@@ -110,8 +112,8 @@ impl TestCluster {
         Ok(output.stdout)
     }
 
-    /// Runs kubectl with `-o json` and reads what it prints. Tests poll our own resources, so those
-    /// are read without kubectl.
+    /// Runs kubectl with `-o json`, and parses the output. Dynomite's custom resources are read
+    /// directly from the API server instead, because tests poll them often and kubectl is slow.
     pub fn json(&self, args: &[&str]) -> Result<Value> {
         if let Some(path) = api::own_path(args) {
             return self.read(&path);
@@ -135,7 +137,7 @@ impl TestCluster {
     }
 }
 
-/// A variable that `cargo xtask test` sets.
+/// Reads an environment variable that `cargo xtask test` sets.
 pub fn variable(name: &str) -> Result<String> {
     std::env::var(name)
         .with_context(|| format!("{name} is not set: run these tests by `cargo xtask test`"))
@@ -166,7 +168,7 @@ pub fn run(mut command: Command, stdin: Option<&str>) -> Result<CommandOutput> {
     })
 }
 
-/// An address with a port, in brackets for IPv6.
+/// Joins an address and a port. An IPv6 address is put in brackets.
 pub fn endpoint(address: &str, port: u16) -> String {
     if address.contains(':') {
         format!("[{address}]:{port}")

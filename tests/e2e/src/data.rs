@@ -1,4 +1,5 @@
-//! Test data of every Redis type, and a digest that shows whether the data is still the same.
+//! Writes test data of every Redis type, and computes digests that show whether the data is still
+//! the same.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -16,8 +17,9 @@ const IN_SYNC_TIMEOUT: Duration = Duration::from_mins(1);
 const FAR: u64 = 4_102_444_800_000;
 
 /// A Lua script that hashes every key with its type, content and expiry time, regardless of its
-/// encoding. The hashes are added up in 40-bit parts, which Lua's numbers represent exactly. So the
-/// sums of several shards together equal the sums of one store that has all keys.
+/// encoding. The hashes are summed in 40-bit parts, so that Lua's floating-point numbers hold the
+/// sums exactly. Adding the sums of several shards therefore gives the same result as one store
+/// with all keys.
 const DIGEST: &str = r"
 local content = {
   string = function(key) return {redis.call('GET', key)} end,
@@ -64,7 +66,7 @@ return string.format('%d %.0f %.0f %.0f %.0f', keys, unpack(sums))
 /// A digest of the data of one or several stores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct DataDigest {
-    /// How many keys.
+    /// The number of keys.
     pub keys: u64,
     sums: [u64; 4],
 }
@@ -94,7 +96,7 @@ impl std::str::FromStr for DataDigest {
     }
 }
 
-/// Writes data of every type through a node's engine, `keys` keys and some more.
+/// Writes data of every type through a node's engine. That is `keys` keys, plus a few extra keys.
 ///
 /// The same `seed` gives the same data.
 pub fn fill(
@@ -107,7 +109,8 @@ pub fn fill(
     ask_engine(cluster, ring, pod, &commands(seed, keys)).map(drop)
 }
 
-/// Sends a command for each line through a node's engine, and returns the answers. No command may fail.
+/// Sends each line of `text` as a command through a node's engine, and returns the replies. Fails
+/// if any command fails.
 pub fn ask_engine(
     cluster: &TestCluster,
     ring: &TestRing<'_>,
@@ -149,8 +152,8 @@ pub fn ask_engine(
     Ok(said.stdout.trim().to_owned())
 }
 
-/// The RDB file of a standalone Redis with the data of [`fill`]. That Redis runs
-/// temporarily beside the ring, from the image of its stores.
+/// Returns an RDB file with the data of [`fill`], written by a standalone Redis. That Redis runs in
+/// a temporary pod, with the same image as the ring's stores.
 pub fn foreign(
     cluster: &TestCluster,
     ring: &TestRing<'_>,
@@ -247,7 +250,7 @@ fn commands(seed: &str, keys: usize) -> String {
             i + 1
         ));
     }
-    // Collections that are too large for Redis' compact encodings, such as listpack.
+    // Also write collections that are too large for Redis' compact encodings, such as listpack.
     for (command, key) in [
         ("RPUSH", "list"),
         ("SADD", "set"),
@@ -256,7 +259,7 @@ fn commands(seed: &str, keys: usize) -> String {
     ] {
         let mut long = format!("{command} {seed}:large:{key}");
         for i in 0..600 {
-            // Writing to a string cannot fail.
+            // Ignore the result, because writing to a string cannot fail.
             let _ = match command {
                 "HSET" => write!(long, " field{i} {i}"),
                 "ZADD" => write!(long, " {i} member{i}"),
@@ -288,7 +291,8 @@ fn held_of(ring: &TestRing<'_>, pattern: &str) -> Result<BTreeMap<String, DataDi
         .collect()
 }
 
-/// Waits until all racks hold the same data; returns each token's digest, by ordinal.
+/// Waits until all racks hold the same data. Returns each token's digest, in the order of the pods'
+/// ordinals.
 pub fn in_sync(ring: &TestRing<'_>) -> Result<Vec<DataDigest>> {
     in_sync_for(ring, "*")
 }

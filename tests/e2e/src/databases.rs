@@ -1,4 +1,5 @@
-//! A few keys in the databases 1 and 3, which the digests of [`crate::data`] do not cover.
+//! Writes and checks a few keys in the Redis databases 1 and 3, which the digests of
+//! [`crate::data`] do not cover.
 
 use std::time::Duration;
 
@@ -8,20 +9,23 @@ use dynomite_protocol::database::StoreDatabase;
 use crate::data::ask_engine;
 use crate::{TestCluster, TestRing, holds, wait_for};
 
-/// The databases that get keys. They cover both cases: a store keeps database 1 under another
-/// number, and database 3 under the same number.
+/// The databases that get keys. The two behave differently. The engine reserves the store's
+/// database 1 for itself, so the clients' database 1 has another number in the store. Database 3
+/// keeps its number.
 const FILLED: [u32; 2] = [1, 3];
-/// All keys of these databases must stay on the ring's first token. There are enough keys that some
-/// would land on another token if the ring sharded them.
+/// The keys that are written to each database. Databases other than 0 are not sharded, so all these
+/// keys must be on the ring's first token. There are enough keys that sharding would put some on
+/// another token.
 const KEYS: [&str; 12] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
 const WAIT_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// Whether the engine under test can have databases. Netflix's engine cannot.
+/// Whether the engine under test supports `SELECT` of further databases. Netflix's engine does not.
 pub fn are_possible(ring: &TestRing<'_>) -> Result<bool> {
     Ok(ring.condition("OneOrder")?.1 != "EngineUnaware")
 }
 
-/// Waits until the status reports the databases, and a node's engine lets clients select them.
+/// Waits until the ring's condition `Databases` is true, and the engine in `pod` lets clients
+/// select a database.
 pub fn wait_on(cluster: &TestCluster, ring: &TestRing<'_>, pod: &str) -> Result<()> {
     wait_for("the ring to have databases", WAIT_TIMEOUT, || {
         let condition = ring.condition("Databases")?;
@@ -42,8 +46,8 @@ pub fn fill(cluster: &TestCluster, ring: &TestRing<'_>, seed: &str) -> Result<()
     ask_each(cluster, ring, write).map(drop)
 }
 
-/// Waits until clients read the values of [`fill`], and the keys are in the first token's stores
-/// and no others.
+/// Waits until clients read the values that [`fill`] has written, and only the stores of the first
+/// token hold the keys.
 pub fn check(cluster: &TestCluster, ring: &TestRing<'_>, seed: &str) -> Result<()> {
     let values = |number| vec![format!("{seed}-{number}"); KEYS.len()].join("\n");
     let expected = FILLED.map(|it| format!("OK\n{}", values(it))).join("\n");
@@ -84,8 +88,8 @@ fn ask_each(
     ask_engine(cluster, ring, &last_pod(ring)?, &lines.concat())
 }
 
-/// The ring's last pod. With several nodes in a rack, it must forward the requests to the first
-/// token's nodes.
+/// The ring's last pod. If a rack has several nodes, this pod does not own the first token, so
+/// requests through it also test forwarding.
 fn last_pod(ring: &TestRing<'_>) -> Result<String> {
     let last = ring.pod_uids()?.into_keys().next_back();
     last.context("the ring has no pods")

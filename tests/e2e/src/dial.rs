@@ -1,4 +1,4 @@
-//! Connections with and without TLS, for a program that runs in the cluster's network.
+//! Opens connections with or without TLS, for test programs that run in the cluster's network.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -17,9 +17,10 @@ use serde::{Deserialize, Serialize};
 pub struct Dial {
     /// `host:port`.
     pub address: String,
-    /// The name that the server's certificate must have, and its CAs in PEM; `None` without TLS.
+    /// The name that the server's certificate must have, and the CA certificates to trust, in PEM.
+    /// `None` for a connection without TLS.
     pub tls: Option<(String, String)>,
-    /// The caller's certificate and key, PEM.
+    /// The client certificate and its private key, in PEM.
     pub identity: Option<(String, String)>,
 }
 
@@ -29,7 +30,7 @@ pub trait Stream: Read + Write + Send {}
 impl<T: Read + Write + Send> Stream for T {}
 
 impl Dial {
-    /// The connection settings in the entries of a ring's Secret for applications.
+    /// Takes the address and the TLS settings from the entries of a ring's Secret for applications.
     pub fn by_secret(secret: &BTreeMap<String, String>) -> Self {
         let host = &secret["host"];
         Self {

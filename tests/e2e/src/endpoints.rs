@@ -1,4 +1,4 @@
-//! Watches a Service's endpoints, so that even a short absence is seen.
+//! Watches a Service's endpoints, so that a test notices even when a pod is unready only briefly.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::BufReader;
@@ -57,8 +57,8 @@ impl EndpointWatch {
         Ok(watch)
     }
 
-    /// Waits until the pod is, or is not, a ready endpoint; returns when the watch
-    /// reported that.
+    /// Waits until the pod is a ready endpoint, or, if `there` is false, until it is not. Returns
+    /// the time at which the watch reported that.
     pub fn wait(&mut self, pod: &str, there: bool, limit: Duration) -> Result<Instant> {
         let end = Instant::now() + limit;
         loop {
@@ -92,7 +92,7 @@ impl EndpointWatch {
 
 impl Drop for EndpointWatch {
     fn drop(&mut self) {
-        // kubectl may have exited already, when the API server stopped.
+        // Ignore errors, because kubectl may have exited already when the API server stopped.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

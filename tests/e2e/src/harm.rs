@@ -1,4 +1,5 @@
-//! Fault injection: kills processes, cuts nodes off the network, and stops the API server.
+//! Injects faults: kills processes, disconnects Kubernetes nodes from the network, and stops the
+//! API server.
 
 use std::fs;
 use std::process::Command;
@@ -11,7 +12,7 @@ use crate::cluster::{run, variable};
 use crate::holds;
 use crate::wait_for;
 
-/// The nodes of the embedded cluster.
+/// The Kubernetes nodes of the embedded cluster, which `cargo xtask cluster` runs on this machine.
 pub const NODES: [&str; 3] = ["node1", "node2", "node3"];
 /// The process names of stores.
 pub const STORE: &[&str] = &["redis-server", "valkey-server"];
@@ -19,8 +20,8 @@ pub const STORE: &[&str] = &["redis-server", "valkey-server"];
 pub const ENGINE: &[&str] = &["dynomite"];
 /// The process name of an operator, truncated by the kernel.
 pub const OPERATOR: &[&str] = &["dynomite-operat"];
-/// The process name of the sidecar and of the launchers (which start each container's main
-/// process), truncated by the kernel. They are all the same program.
+/// The process name of the sidecar, as the kernel truncates it. The launchers, which start each
+/// container's main process, are the same program and have the same name.
 pub const LAUNCHERS: &[&str] = &["dynomite-sideca"];
 /// The time limit for replacing a sidecar that died or hangs.
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -32,8 +33,8 @@ pub fn kill(pod_uid: &str, names: &[&str]) -> Result<()> {
 
 /// Sends a signal to the processes of a pod that are called one of `names`.
 ///
-/// The embedded cluster's processes are visible on this machine. They are found by their control
-/// group, whose name contains the pod's UID.
+/// The test cluster runs on this machine, so its processes are visible here. They are found by
+/// their cgroup, whose name contains the pod's UID.
 pub fn signal(pod_uid: &str, names: &[&str], signal: &str) -> Result<()> {
     signal_each(&victims(pod_uid, names)?, signal)
 }
@@ -45,11 +46,11 @@ pub fn victims(pod_uid: &str, names: &[&str]) -> Result<Vec<u32>> {
     Ok(pids)
 }
 
-/// Sends a signal to processes, in their order.
+/// Sends a signal to each of the processes, one after the other.
 pub fn signal_each(pids: &[u32], signal: &str) -> Result<()> {
     for &pid in pids {
-        // Killing a launcher also kills its children, so the next process on the list may already
-        // be gone.
+        // Ignore an error if the process is already gone. Killing a container's launcher (its
+        // parent process) also kills the children, which may come later in the list.
         let is_there = || fs::exists(format!("/proc/{pid}"));
         if let Err(error) = send(pid, signal)
             && is_there()?
@@ -70,7 +71,8 @@ pub fn signal_all<'a>(pod_uids: impl Iterator<Item = &'a String>, signal: &str) 
         ensure!(!pids.is_empty(), "pod {uid} has no process");
         command.args(pids.iter().map(u32::to_string));
     }
-    // `kill` fails if a process has exited meanwhile, which does not matter here.
+    // Ignore the exit code, because `kill` fails if a process has exited meanwhile, which does not
+    // matter here.
     run(command, None).map(drop)
 }
 
@@ -82,8 +84,9 @@ fn send(pid: u32, signal: &str) -> Result<()> {
     Ok(())
 }
 
-/// Kills the processes, and waits until new processes have replaced them. The restart may be too
-/// fast to show in the Service's endpoints.
+/// Kills a pod's processes that are called one of `names`, and waits until new processes have
+/// replaced them. It watches the processes, because the restart may be too fast to show in the
+/// Service's endpoints.
 pub fn kill_and_see_others(pod_uid: &str, names: &[&str], limit: Duration) -> Result<()> {
     let old = processes(pod_uid, names)?;
     kill(pod_uid, names)?;
@@ -115,7 +118,7 @@ fn of_pod(pod_uid: &str, wanted: impl Fn(&str) -> bool) -> Result<Vec<u32>> {
         else {
             continue;
         };
-        // A process may exit meanwhile; it is then skipped.
+        // Ignore read errors, so that a process that exits meanwhile is skipped.
         let read = |file| fs::read_to_string(entry.path().join(file)).unwrap_or_default();
         if wanted(read("comm").trim()) && read("cgroup").contains(pod_uid) {
             pids.push(pid);
@@ -124,7 +127,8 @@ fn of_pod(pod_uid: &str, wanted: impl Fn(&str) -> bool) -> Result<Vec<u32>> {
     Ok(pids)
 }
 
-/// The process id, on this machine, of a pod's sidecar, without the launchers.
+/// The process ID of a pod's sidecar on this machine. The containers' launchers have the same
+/// process name, so the sidecar is identified by its argument `run`.
 pub fn sidecar(pod_uid: &str) -> Result<u32> {
     let runs = |pid: &u32| {
         let arguments = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
@@ -162,7 +166,7 @@ pub fn processor_time(pid: u32) -> Result<Duration> {
     let threads = fs::read_dir(format!("/proc/{pid}/task"));
     let mut nanoseconds = 0;
     for thread in threads.with_context(|| format!("process {pid} has ended"))? {
-        // A thread may exit meanwhile; it is then skipped.
+        // Skip a thread that has exited meanwhile.
         if let Ok(text) = fs::read_to_string(thread?.path().join("schedstat")) {
             nanoseconds += text.split(' ').next().unwrap_or_default().parse::<u64>()?;
         }
@@ -170,7 +174,7 @@ pub fn processor_time(pid: u32) -> Result<Duration> {
     Ok(Duration::from_nanos(nanoseconds))
 }
 
-/// `cargo xtask cluster ...` on the embedded cluster.
+/// Runs `cargo xtask cluster` with these arguments, to control the test cluster.
 pub fn cluster(args: &[&str]) -> Result<String> {
     let mut command = Command::new(variable("DYNOMITE_E2E_XTASK")?);
     command.arg("cluster").args(args);
@@ -184,12 +188,12 @@ pub fn cluster(args: &[&str]) -> Result<String> {
     Ok(output.stdout)
 }
 
-/// A node that is cut off the network until this is dropped.
+/// Keeps a Kubernetes node disconnected from the network until this value is dropped.
 #[derive(Debug)]
 pub struct CutOff(String);
 
 impl CutOff {
-    /// Cuts the node off.
+    /// Disconnects the Kubernetes node from the network.
     pub fn node(name: &str) -> Result<Self> {
         cluster(&["node", name, "cut"])?;
         Ok(Self(name.to_owned()))
@@ -204,17 +208,17 @@ impl Drop for CutOff {
     }
 }
 
-/// A machine that is off until this is dropped.
+/// Keeps a Kubernetes node powered off until this value is dropped.
 #[derive(Debug)]
 pub struct Off(String);
 
 impl Off {
-    /// The name of the machine.
+    /// The name of the Kubernetes node.
     pub fn name(&self) -> &str {
         &self.0
     }
 
-    /// Switches the machine off.
+    /// Powers the Kubernetes node off.
     pub fn machine(name: &str) -> Result<Self> {
         let off = Self(name.to_owned());
         cluster(&["node", name, "stop"])?;
@@ -230,18 +234,18 @@ impl Drop for Off {
     }
 }
 
-/// Machines on which no new pods are scheduled until this is dropped.
+/// Keeps Kubernetes nodes cordoned until this value is dropped.
 #[derive(Debug)]
 pub struct Cordon<'a>(&'a TestCluster);
 
 impl<'a> Cordon<'a> {
-    /// Cordons the machines that have a label, such as `kubernetes.io/hostname=node3`.
+    /// Cordons the Kubernetes nodes that have a label, such as `kubernetes.io/hostname=node3`.
     pub fn of(cluster: &'a TestCluster, label: &str) -> Result<Self> {
         cluster.kubectl(&["cordon", "--selector", label])?;
         Ok(Self(cluster))
     }
 
-    /// Cordons all machines.
+    /// Cordons all Kubernetes nodes.
     pub fn all(cluster: &'a TestCluster) -> Result<Self> {
         Self::of(cluster, "kubernetes.io/os")
     }
@@ -264,8 +268,8 @@ pub enum Way {
     In,
 }
 
-/// Drops packets of a node's pods in one direction until this value is dropped. The node's own
-/// traffic is unaffected, so Kubernetes notices nothing.
+/// Drops the packets of a Kubernetes node's pods in one direction, until this value is dropped. The
+/// host's own traffic is unaffected, so Kubernetes notices nothing.
 #[derive(Debug)]
 pub struct OneWay(String);
 
@@ -303,7 +307,7 @@ fn nft(node: &str, rules: &str) -> Result<()> {
     cluster(&["exec", "--node", node, "--", "nft", rules]).map(drop)
 }
 
-/// The API server, stopped until this is dropped.
+/// Keeps the API server stopped until this value is dropped.
 #[derive(Debug)]
 pub struct NoApiServer;
 
@@ -317,9 +321,9 @@ impl NoApiServer {
 
 impl Drop for NoApiServer {
     fn drop(&mut self) {
-        // In a real cluster, the controller manager and the scheduler would lose their lease and
-        // restart. Ours run without leader election, and their watches would back off for more than
-        // a minute, so restart them here.
+        // Also restart the controller manager and the scheduler, because their watches would
+        // otherwise back off for more than a minute. In a real cluster they would lose their Lease
+        // and restart anyway, but in the test cluster they run without leader election.
         let started = cluster(&["apiserver", "start"])
             .and_then(|_| cluster(&["component", "kube-controller-manager", "stop"]))
             .and_then(|_| cluster(&["component", "kube-controller-manager", "start"]))

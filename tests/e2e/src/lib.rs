@@ -5,10 +5,10 @@
 //!   and waiting for it
 //! - [`client`], [`dial`], [`load`], [`stop_flag`], [`data`], [`databases`], [`bulk`]: clients and their data
 //! - [`mutual_tls`], [`storage`]: a node's admin port, and an S3 server
-//! - [`canary`]: keys, values and secrets where they must not be
+//! - [`canary`]: checks that keys, values and secrets do not leak
 //! - [`harm`], [`small_disk`], [`power`], [`trouble`]: faults
-//! - [`chaos`]: a recorded load and its check
-//! - [`recording`]: the documents of a ring, saved as samples
+//! - [`chaos`]: clients that record their operations, and the check of the data against them
+//! - [`recording`]: saves a ring's resources and reports as samples for compatibility tests
 
 mod api;
 pub mod bulk;
@@ -48,7 +48,7 @@ pub use shared_ring::SharedRing;
 pub use storage::ObjectStorage;
 pub use wait::{holds, wait_for};
 
-/// The cluster with its operator, and a new namespace for one test.
+/// Installs the operator if necessary, and creates a new namespace for one test.
 pub fn prepare(namespace: &str) -> anyhow::Result<(TestCluster, Namespace)> {
     let cluster = TestCluster::from_env()?;
     Operator::ensure(&cluster)?;

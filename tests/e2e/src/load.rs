@@ -12,30 +12,30 @@ use serde::{Deserialize, Serialize};
 use crate::TestRing;
 use crate::cluster::variable;
 
-/// The counts of a load.
+/// The successes and failures that a test client has counted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tally {
     /// Writes that were acknowledged.
     pub acknowledged: u64,
     /// Requests that failed even after all retries.
     pub failed: u64,
-    /// Requests that succeeded only on another target than the first.
+    /// Requests that succeeded only when they were retried on another target address.
     pub retried: u64,
     /// Acknowledged writes that were missing when they were read back through a target.
     pub lost: u64,
-    /// Answers that were right.
+    /// Replies that had the expected value.
     pub right: u64,
-    /// Answers that were wrong: another value, or none where there must be one.
+    /// Replies that had a wrong value, or no value although the key must exist.
     pub wrong: u64,
     /// Descriptions of the first few failures.
     #[serde(default)]
     pub examples: Vec<String>,
 }
 
-/// What one client of `dynomite-counters` has seen.
+/// The results of one run of the test client `dynomite-counters`, which increments counters.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Counters {
-    /// By key: how many `INCR`s were acknowledged, and how many were sent.
+    /// For each key, how many `INCR`s were acknowledged, and how many were sent.
     pub keys: BTreeMap<String, (u64, u64)>,
     /// The errors of the requests whose first retry failed too.
     pub failures: Vec<String>,
@@ -43,18 +43,20 @@ pub struct Counters {
     pub pause: Duration,
 }
 
-/// What the pool of `dynomite-watchers` has seen.
+/// The results of the test client `dynomite-watchers`, which runs `WATCH` transactions on a
+/// connection pool.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Watched {
     /// The transactions that have succeeded.
     pub committed: u64,
-    /// Error replies, and short transactions that got nil or lost their connection.
+    /// Descriptions of the failures: error replies, and short transactions that were aborted or
+    /// lost their connection.
     pub failures: Vec<String>,
     /// For each closed connection, the IP address of its pod.
     pub closed_at: Vec<String>,
 }
 
-/// A load that runs until it is stopped.
+/// A test client that runs as a child process, and sends requests until it is stopped.
 #[derive(Debug)]
 pub struct Load {
     child: Child,
@@ -68,8 +70,8 @@ fn program(name: &str, args: &[String]) -> Result<Command> {
     Ok(command)
 }
 
-/// Finds another program of this build. Cargo puts test programs into folders below those programs,
-/// so the parent folders are searched.
+/// Finds another binary of this build. It searches the parent folders of the running test binary,
+/// because cargo puts test binaries into a subfolder.
 pub fn sibling(name: &str) -> Result<PathBuf> {
     let own = std::env::current_exe()?;
     let folders = own.ancestors().skip(1);
@@ -80,12 +82,13 @@ pub fn sibling(name: &str) -> Result<PathBuf> {
 }
 
 impl Load {
-    /// Runs a load to its end.
+    /// Runs `dynomite-load` with these arguments until it exits, and returns its counts.
     pub fn run(args: &[&str]) -> Result<Tally> {
         Self::start(args)?.result()
     }
 
-    /// Fails unless all keys of a `fill` have their values through `target`.
+    /// Reads the keys that `dynomite-load fill` has written through `target`, and fails if a value
+    /// is wrong.
     pub fn verify(target: &str, keys: &str) -> Result<()> {
         let read = Self::run(&["verify", "--target", target, "--keys", keys])?;
         ensure!(read.wrong == 0, "through {target}: {:?}", read.examples);
@@ -105,13 +108,13 @@ impl Load {
         Self::verify(target, "0")
     }
 
-    /// Starts a load, and returns once it has printed `started`.
+    /// Starts `dynomite-load` with these arguments, and returns once it has printed `started`.
     pub fn start(args: &[&str]) -> Result<Self> {
         Self::start_program("dynomite-load", args)
     }
 
-    /// Starts a load that writes through `targets`, a comma-separated list, and reads all keys back
-    /// when it stops. Its keys begin with `prefix`, and `more` are options of
+    /// Starts a client that writes through `targets`, a comma-separated list, and reads all keys
+    /// back when it stops. Its keys begin with `prefix`. `more` holds further options for
     /// `dynomite-load hammer`.
     pub fn writing(ring: &TestRing, targets: &str, prefix: &str, more: &[&str]) -> Result<Self> {
         let mut args = vec!["hammer", "--targets", targets, "--prefix", prefix];
@@ -120,21 +123,21 @@ impl Load {
         Self::start(&[&args, more].concat())
     }
 
-    /// Starts a writing load that retries each failed write twice.
+    /// Starts a writing client that retries each failed write twice.
     pub fn hammer(ring: &TestRing, targets: &str, prefix: &str) -> Result<Self> {
         Self::writing(ring, targets, prefix, &["--retries", "2"])
     }
 
-    /// Writes each key once, through all racks. Use it across an outage: an overwrite afterwards
-    /// would hide a write that was lost.
+    /// Starts a client that writes each key only once, through all racks. Use it to test an outage,
+    /// because overwriting a key after the outage would hide a lost write.
     pub fn new_keys(ring: &TestRing, prefix: &str, writers: usize) -> Result<Self> {
         let (writers, keys) = (writers.to_string(), u64::MAX.to_string());
         let more = ["--writers", &writers, "--keys", &keys];
         Self::writing(ring, &ring.rack_targets()?.join(","), prefix, &more)
     }
 
-    /// Starts another program of this package in the same way, and returns once it has printed
-    /// `started`.
+    /// Starts the program `name` of this package in the cluster's network, and returns once it has
+    /// printed `started`.
     pub fn start_program(name: &str, args: &[&str]) -> Result<Self> {
         let args: Vec<String> = args.iter().map(ToString::to_string).collect();
         let mut child = program(name, &args)?
@@ -152,7 +155,7 @@ impl Load {
         Ok(Self { child, stdin })
     }
 
-    /// Stops the load, and returns its counts.
+    /// Stops the client, and returns its counts.
     pub fn stop(self) -> Result<Tally> {
         serde_json::from_slice(&self.end()?).context("the load prints its tally")
     }
@@ -171,7 +174,7 @@ impl Load {
         Ok(output.stdout)
     }
 
-    /// Waits until the load's time is up and reads what it has counted.
+    /// Waits until the client exits because its time is up, and returns its counts.
     pub fn end_of_itself(self) -> Result<Tally> {
         self.result()
     }

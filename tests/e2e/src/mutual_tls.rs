@@ -11,7 +11,7 @@ use dynomite_api::contract::{PORT_SECURE, PREFIX_ADMIN};
 use crate::TestRing;
 use crate::cluster::{TestCluster, run};
 
-/// How long one call may take, seconds.
+/// The timeout for one HTTP request, in seconds.
 const REQUEST_TIMEOUT_SECONDS: &str = "60";
 
 /// An administrator who calls a node with a client certificate.
@@ -32,7 +32,7 @@ struct Forward {
 
 impl Drop for Forward {
     fn drop(&mut self) {
-        // kubectl may have exited already.
+        // Ignore errors, because kubectl may have exited already.
         let _ = self.kubectl.kill();
         let _ = self.kubectl.wait();
     }
@@ -53,7 +53,8 @@ impl Forward {
         })
     }
 
-    /// Waits for the local port: `Forwarding from 127.0.0.1:40213 -> 8443`.
+    /// Waits for kubectl's line `Forwarding from 127.0.0.1:40213 -> 8443`, and returns the local
+    /// port in it.
     fn port(&mut self) -> Result<u16> {
         let mut line = String::new();
         self.output.read_line(&mut line)?;
@@ -62,7 +63,8 @@ impl Forward {
     }
 }
 
-/// Reads a page from a port without TLS. The request arrives on the pod's loopback address.
+/// Sends an HTTP GET without TLS to a pod's port, through a port-forward. So the request arrives on
+/// the pod's loopback address.
 pub fn read_page(
     cluster: &TestCluster,
     ring: &TestRing<'_>,
@@ -80,8 +82,8 @@ pub fn read_page(
 }
 
 impl<'a> Person<'a> {
-    /// A caller with the certificate from a Secret of the ring, `admin-tls` or
-    /// `node-tls`.
+    /// Creates a caller that uses the client certificate from one of the ring's Secrets. `secret`
+    /// is `admin-tls` or `node-tls`.
     pub fn with(cluster: &'a TestCluster, ring: &'a TestRing<'a>, secret: &str) -> Result<Self> {
         let name = format!("{}-{secret}", ring.name);
         let files = std::env::temp_dir().join(format!("{name}-{}", std::process::id()));
@@ -96,14 +98,14 @@ impl<'a> Person<'a> {
         })
     }
 
-    /// Posts to a node's admin API, and returns status and body. `shown` is whether the client
-    /// certificate is presented. Without an accepted certificate the node does not answer, which is
-    /// an error.
+    /// Sends a POST to a node's admin API, and returns the status and the body. The client
+    /// certificate is presented only if `shown` is true. Without a valid certificate the node does
+    /// not respond, and this function returns an error.
     pub fn call(&self, pod: &str, what: &str, shown: bool) -> Result<(u16, String)> {
         self.request(pod, "POST", &format!("{PREFIX_ADMIN}{what}"), shown)
     }
 
-    /// Reads a page of a node's mutual-TLS port.
+    /// Sends a GET for `path` to a node's mutual-TLS port, and returns the body.
     pub fn read(&self, pod: &str, path: &str) -> Result<String> {
         let (status, body) = self.request(pod, "GET", path, true)?;
         ensure!(status == 200, "{path} answered {status}: {body}");
@@ -136,7 +138,8 @@ impl<'a> Person<'a> {
 
 impl Drop for Person<'_> {
     fn drop(&mut self) {
-        // Remove the key. A failure is harmless, because the directory is temporary.
+        // Delete the private key and the certificates. A failure is harmless, because the directory
+        // is temporary.
         let _ = fs::remove_dir_all(&self.files);
     }
 }

@@ -8,11 +8,11 @@ use crate::cluster::variable;
 use crate::{TestCluster, holds, wait_for};
 
 /// A namespace that is deleted when the test finishes. If the test fails, the namespace is kept for
-/// inspection until the test's job ends.
+/// inspection until all tests of the same job in `tests/jobs.txt` have run.
 #[derive(Debug)]
 pub struct Namespace {
     cluster: TestCluster,
-    /// Its name.
+    /// The namespace's name.
     pub name: String,
 }
 

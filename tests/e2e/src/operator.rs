@@ -1,4 +1,4 @@
-//! The operator as its users install it: by helm.
+//! Installs and controls the operator with Helm, as its users do.
 
 use std::fs;
 use std::path::PathBuf;
@@ -11,12 +11,12 @@ use serde_json::Value;
 use crate::cluster::{TestCluster, run, variable};
 use crate::{harm, holds, wait_for};
 
-/// The namespace of the release.
+/// The namespace of the operator's Helm release.
 pub const NAMESPACE: &str = "dynomite-system";
-/// The name of the release.
+/// The name of the operator's Helm release.
 pub const RELEASE: &str = "dynomite";
-/// The environment variable with the path of a marker file. The file is empty unless the operator
-/// is installed with the usual Helm values.
+/// The environment variable with the path of a marker file, which lets tests skip Helm. The file is
+/// non-empty only while the operator is installed with the usual Helm values.
 const MARK: &str = "DYNOMITE_E2E_OPERATOR_MARK";
 /// How long an operator may take to come up.
 const READY_TIMEOUT: Duration = Duration::from_mins(3);
@@ -27,12 +27,13 @@ pub struct Operator {
     cluster: TestCluster,
     helm: PathBuf,
     chart: PathBuf,
-    /// The images of the operator with its sidecar, and of the engine.
+    /// Two images: the first for the operator and the sidecar, the second for the engine.
     images: [String; 2],
 }
 
 impl Operator {
-    /// Installs the operator from the chart of this repository, or finds it installed.
+    /// Installs the operator from this repository's chart, unless it is already installed with the
+    /// usual Helm values.
     pub fn ensure(cluster: &TestCluster) -> Result<Self> {
         let images = [
             variable("DYNOMITE_E2E_OPERATOR_IMAGE")?,
@@ -43,7 +44,8 @@ impl Operator {
             operator.install(&[])?;
             fs::write(variable(MARK)?, "installed")?;
         } else {
-            // The previous test may have powered off the operator's machine.
+            // Wait for the installed operator, because the previous test may have powered off its
+            // Kubernetes node.
             operator.wait_available()?;
         }
         Ok(operator)
@@ -86,15 +88,17 @@ impl Operator {
         self.cluster.apply("default", &namespace)?;
         let [image, engine] = &self.images;
         let (repository, tag) = image.rsplit_once(':').context("the image has a tag")?;
-        // A rebuilt image keeps its tag. So put its digest into an annotation, which replaces an
-        // operator that an earlier run has left running.
+        // Put the image's digest into a pod annotation, because a rebuilt image keeps its tag. The
+        // changed annotation makes Kubernetes replace an operator that an earlier run has left
+        // running.
         let digest = variable("DYNOMITE_E2E_OPERATOR_DIGEST")?;
         let mut command = self.helm();
         command
             .args(["upgrade", "--install", RELEASE])
             .arg(&self.chart);
         command.args(["--namespace", NAMESPACE]);
-        // Take over the CRDs, because the API tests apply them without Helm, as some users do.
+        // Let Helm take ownership of existing CRDs, because the API tests apply them without Helm,
+        // as some users do.
         command.args([
             "--take-ownership",
             "--server-side=true",
@@ -156,7 +160,7 @@ impl Operator {
         }
     }
 
-    /// Kills the operators, with SIGKILL: Kubernetes starts them again.
+    /// Kills the operator's processes with SIGKILL. Kubernetes then restarts them.
     pub fn kill(&self) -> Result<()> {
         self.begin_change()?;
         for pod in self.pods()? {
@@ -179,7 +183,7 @@ impl Operator {
         Ok(pods["items"].as_array().cloned().unwrap_or_default())
     }
 
-    /// The sum of an operator's metric over its samples with all of these labels.
+    /// Sums the operator's Prometheus metric `name` over all series that have these labels.
     pub fn metric(&self, name: &str, labels: &[(&str, &str)]) -> Result<f64> {
         let wanted: Vec<String> = labels.iter().map(|(k, v)| format!("{k}=\"{v}\"")).collect();
         let mut sum = 0.0;

@@ -1,5 +1,5 @@
-//! Inspects a ring with leader-based replication (one order): whether all replicas take part, and
-//! which of them leads.
+//! Inspects a ring with leader-based replication ("one order"): whether all replicas take part in
+//! the replication, and which replicas are leaders.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,8 +9,9 @@ use serde_json::Value;
 
 use crate::{TestCluster, TestRing, wait_for};
 
-/// Waits until the ring reports `OneOrder`, and every replica votes, is in sync and began with the
-/// same data as its leader. Only then may the next replica fail.
+/// Waits until leader-based replication is fully healthy, so that a test may safely fail the next
+/// replica. The condition `OneOrder` must be true. Every replica must vote, be in sync, and have
+/// started from the same data as its leader.
 pub fn wait_ordered(cluster: &TestCluster, ring: &TestRing<'_>, limit: Duration) -> Result<()> {
     wait_for("all replicas to be in one order", limit, || {
         let condition = ring.condition("OneOrder")?;
@@ -32,12 +33,12 @@ pub fn wait_ordered(cluster: &TestCluster, ring: &TestRing<'_>, limit: Duration)
     .with_context(|| ring.describe())
 }
 
-/// The part of a node's report that describes its engine's leader-based replication.
+/// The part of a node's status report that describes its engine's leader-based replication.
 pub fn facts(cluster: &TestCluster, ring: &TestRing<'_>, pod: &str) -> Result<Value> {
     Ok(report(cluster, ring, pod)?["engine"]["order"].take())
 }
 
-/// A node's whole report.
+/// Fetches the status report that a node's sidecar serves at `/REST/v1/admin/info`.
 pub fn report(cluster: &TestCluster, ring: &TestRing<'_>, pod: &str) -> Result<Value> {
     cluster.read(&format!(
         "/api/v1/namespaces/{}/pods/{pod}:8080/proxy/REST/v1/admin/info",
@@ -45,8 +46,8 @@ pub fn report(cluster: &TestCluster, ring: &TestRing<'_>, pod: &str) -> Result<V
     ))
 }
 
-/// Waits until `count` stores are primaries, and returns their pods. In one order, only the
-/// leader's store is a primary.
+/// Waits until `count` stores have the Redis role `master`, and returns their pods. These are the
+/// leaders, because with leader-based replication only a leader's store has that role.
 pub fn wait_primaries(ring: &TestRing<'_>, count: usize, limit: Duration) -> Result<Vec<String>> {
     wait_for(&format!("{count} stores to be primaries"), limit, || {
         let mut primaries = Vec::new();

@@ -14,20 +14,20 @@ use crate::small_disk;
 
 /// How often a store fsyncs its append-only file. Any older write is on the disk.
 const FSYNC_INTERVAL: Duration = Duration::from_secs(1);
-/// Where a pod has its append-only files: Redis 7 and later have a directory of them.
+/// The directory in a pod in which Redis 7 and later keep their append-only files.
 const APPEND_ONLY: &str = "data/store/appendonlydir";
 
 /// The period in which a power cut may lose writes, in milliseconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unsynced {
-    /// The time of the last sync.
+    /// The time of the last fsync.
     pub from: u64,
     /// The time of the power cut.
     pub to: u64,
 }
 
-/// Switches all nodes off and on, and truncates these pods' append-only files to the
-/// last sync.
+/// Simulates a power cut. Powers all Kubernetes nodes off and on, and truncates the append-only
+/// files of these pods to their length at the last fsync.
 pub fn cut(pod_uids: &BTreeMap<String, String>) -> Result<Unsynced> {
     let from = now();
     let mut synced = Vec::new();
@@ -57,7 +57,7 @@ pub fn cut(pod_uids: &BTreeMap<String, String>) -> Result<Unsynced> {
     Ok(Unsynced { from, to })
 }
 
-/// Milliseconds since 1970.
+/// The current time, in milliseconds since 1970.
 pub(crate) fn now() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     u64::try_from(now.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)

@@ -1,5 +1,6 @@
-//! Saves the documents of a running ring, such as its resources and its nodes' reports. Later
-//! releases use these samples to test that they can still read them.
+//! Saves samples of the JSON and text that a running ring produces, such as its resources and its
+//! nodes' status reports. Later releases use the samples to test that they can still read these
+//! formats.
 
 use std::fs;
 use std::path::Path;
@@ -10,26 +11,26 @@ use dynomite_api::contract::{PATH_REPORT, PORT_ENGINE_ADMIN, PORT_PLAIN, PREFIX_
 use crate::mutual_tls::{Person, read_page};
 use crate::{ObjectStorage, TestCluster, TestRing, small_disk};
 
-/// Each file with the kind and the name of its object.
+/// The Kubernetes objects to save, each as file name, kind and object name.
 const OBJECTS: [(&str, &str, &str); 4] = [
     ("cluster.json", "dyn", "ring"),
     ("backup.json", "dynb", "first"),
     ("restore.json", "dynr", "recorded"),
     ("token-record.json", "configmap", "ring-tokens"),
 ];
-/// The nodes that are recorded, each with the prefix of its files.
+/// The nodes whose responses are saved, each as file name prefix and pod name.
 const NODES: [(&str, &str); 2] = [("restored", "ring-dc1-a-0"), ("copied", "ring-dc1-b-0")];
-/// Each file with its route on the sidecar's plain port.
+/// The responses to save from the sidecar's port without TLS, each as file name and HTTP route.
 const PLAIN_ROUTES: [(&str, &str); 3] = [
     ("plain-seeds.txt", "get_seeds"),
     ("plain-cluster-describe.json", "cluster_describe"),
     ("plain-info.json", "info"),
 ];
-/// Each file with its route on the engine's admin port.
+/// The responses to save from the engine's admin port, each as file name and HTTP route.
 const ENGINE_ROUTES: [(&str, &str); 2] =
     [("engine-info.json", "/info"), ("engine-cut.json", "/cut")];
 
-/// Writes each document into `folder`, unchanged. No document contains a key.
+/// Writes each object and response into `folder`, unchanged. None of them contains a key.
 pub fn save(
     cluster: &TestCluster,
     ring: &TestRing<'_>,

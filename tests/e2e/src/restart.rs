@@ -1,4 +1,5 @@
-//! The timing of a node's last restart and the kind of its warm-up, read from its pod's logs.
+//! Reads from a pod's logs how long the node's last restart took, and whether its warm-up needed a
+//! full copy.
 
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use jiff::Timestamp;
 
 use crate::{TestCluster, TestRing, wait_for};
 
-/// The last start of a node's store.
+/// What a pod's logs show about the last start of its store.
 #[derive(Clone, Copy, Debug)]
 pub struct Restart {
     /// When the store had loaded its files.

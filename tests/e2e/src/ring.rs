@@ -1,4 +1,4 @@
-//! A ring under test: its manifest, its pods, its endpoints, what its status says.
+//! Creates a ring for a test, and inspects its pods, its endpoints and its status.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -20,8 +20,8 @@ const STORE_SOCKET: &str = "/run/dynomite/store.sock";
 /// How long a ring may take to become Ready.
 pub const READY_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// Reads a manifest from `deploy/examples`, and removes passwords and client TLS from it. The loads
-/// of most tests use neither, and also run against Netflix's engine.
+/// Reads a manifest from `deploy/examples`, and removes passwords and client TLS from it. The
+/// clients of most tests use neither, and these tests also run against Netflix's engine.
 pub fn open_example(file: &str) -> Result<String> {
     let path = PathBuf::from(variable("DYNOMITE_E2E_ROOT")?)
         .join("deploy/examples")
@@ -38,12 +38,13 @@ pub fn open_example(file: &str) -> Result<String> {
 pub struct TestRing<'a> {
     cluster: &'a TestCluster,
     namespace: &'a Namespace,
-    /// Its name.
+    /// The ring's name.
     pub name: String,
 }
 
 impl<'a> TestRing<'a> {
-    /// Applies an [`open_example`].
+    /// Creates a ring from a file in `deploy/examples`, without passwords and client TLS; see
+    /// [`open_example`].
     pub fn example(cluster: &'a TestCluster, namespace: &'a Namespace, file: &str) -> Result<Self> {
         Self::manifest(cluster, namespace, &open_example(file)?)
     }
@@ -72,7 +73,7 @@ impl<'a> TestRing<'a> {
         Self::manifest(cluster, namespace, &ring.to_string())
     }
 
-    /// Applies a manifest.
+    /// Creates or updates a ring by applying the YAML in `text`.
     pub fn manifest(
         cluster: &'a TestCluster,
         namespace: &'a Namespace,
@@ -137,7 +138,8 @@ impl<'a> TestRing<'a> {
         self.cluster.kubectl(&args).map(drop)
     }
 
-    /// Waits with `kubectl wait`, as a user would. A timeout error describes the ring.
+    /// Waits until the ring is Ready, with `kubectl wait`, as a user would. On a timeout, the error
+    /// describes the ring's state.
     pub fn wait_ready(&self) -> Result<()> {
         // Allow twice the usual time: all pods of a ring may be starting, perhaps while a compiler
         // uses the CPUs.
@@ -249,8 +251,8 @@ impl<'a> TestRing<'a> {
         said.unwrap_or_else(|error| format!("{error:#}"))
     }
 
-    /// The status of a condition (True, False, Unknown, or empty when it is not
-    /// there), its reason and its message.
+    /// Returns the status, the reason and the message of a condition. The status is `True`, `False`
+    /// or `Unknown`, or empty if the condition is absent.
     pub fn condition(&self, kind: &str) -> Result<(String, String, String)> {
         Ok(said(&self.get()?, kind))
     }
@@ -265,8 +267,8 @@ impl<'a> TestRing<'a> {
         .map_err(|error| error.context(self.describe()))
     }
 
-    /// Waits until the ring is Ready and has finished reconciling, with `pods` pods that are all
-    /// endpoints.
+    /// Waits until the ring is Ready and has finished reconciling. It must have `pods` pods, and
+    /// each must be a ready endpoint of the ring's Service.
     pub fn wait_settled(&self, pods: usize, limit: Duration) -> Result<()> {
         wait_for("the ring to be as declared", limit, || {
             let endpoints = self.endpoints(&self.name)?.len();
@@ -358,7 +360,7 @@ impl<'a> TestRing<'a> {
         Ok(pods["items"].as_array().cloned().unwrap_or_default())
     }
 
-    /// UID by pod name.
+    /// The UID of each of the ring's pods, by pod name.
     pub fn pod_uids(&self) -> Result<BTreeMap<String, String>> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         Ok(self
@@ -412,8 +414,9 @@ impl<'a> TestRing<'a> {
         Ok(names)
     }
 
-    /// Kills a node's store, and waits until the node serves again. The endpoints alone cannot show
-    /// that, because the node may not have been removed from them yet.
+    /// Kills a node's store, and waits until the node serves again. It waits for a new store
+    /// process first, because the Service's endpoints may still list the node from before the
+    /// crash.
     pub fn crash_store(&self, pod: &str) -> Result<()> {
         harm::kill_and_see_others(&self.pod_uids()?[pod], harm::STORE, Duration::from_secs(30))?;
         Load::wait_node_ready(&self.address(pod)?, Duration::from_mins(1))?;

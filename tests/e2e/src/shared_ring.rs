@@ -1,5 +1,5 @@
-//! The ring that the tests of one job share, because creating a ring would take most of a test's
-//! time.
+//! Provides one ring that all tests in a process share, because creating a ring would take most of
+//! a test's time.
 
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
@@ -10,17 +10,17 @@ use crate::{Load, Namespace, Operator, TestCluster, TestRing};
 
 /// The namespace of the ring.
 pub const NAMESPACE: &str = "e2e-shared";
-/// How many keys of `dynomite-load fill` the ring has.
+/// How many keys `dynomite-load fill` writes to the ring at the start.
 pub const KEYS: &str = "2000";
 
 /// A ring from `deploy/examples/three-zones.yaml`, filled with keys. Each test must leave it Ready.
 #[derive(Debug)]
 pub struct SharedRing {
-    /// The cluster it is in.
+    /// The Kubernetes cluster that runs the ring.
     pub cluster: TestCluster,
     /// The operator that manages the ring.
     pub operator: Operator,
-    /// The namespace it is in.
+    /// The ring's namespace.
     pub namespace: Namespace,
     /// The time from applying the ring's manifest until the ring was Ready.
     pub startup: Duration,
@@ -54,7 +54,7 @@ impl SharedRing {
         Ok(ring)
     }
 
-    /// kubectl in the ring's namespace.
+    /// Runs kubectl in the ring's namespace.
     pub fn kubectl(&self, args: &[&str]) -> Result<String> {
         self.namespace.kubectl(args)
     }

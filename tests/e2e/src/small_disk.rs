@@ -1,5 +1,5 @@
-//! Small disks: volumes that each have their own in-memory file system, so that tests can fill them
-//! without filling the machine's disk.
+//! Provides small volumes for tests of a full disk. Each volume has its own in-memory file system,
+//! so tests can fill it without filling this machine's disk.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
@@ -14,8 +14,8 @@ use crate::harm::{self, LAUNCHERS, NODES};
 
 /// The declared capacity of the volumes; the real capacity is smaller.
 const PRETENDED: &str = "1Gi";
-/// A safety limit on the filler file's size. A disk that accepts more data cannot be one of the
-/// small disks.
+/// A safety limit on the size of the file that fills a volume. A volume that accepts more data is
+/// not one of the small test volumes, and must not be filled.
 const LIMIT_MIB: usize = 512;
 /// The file that fills a disk, in a node's data directory.
 const FILLER: &str = "data/filler";
@@ -24,13 +24,13 @@ const FILES: &str = "data/files";
 /// The number of inodes of a small disk.
 const INODES: usize = 4096;
 
-/// A `StorageClass` of small disks on the embedded cluster's nodes.
+/// A `StorageClass` with small in-memory volumes on the test cluster's Kubernetes nodes.
 #[derive(Debug)]
 pub struct SmallDisks {
     cluster: TestCluster,
     class: String,
     volumes: Vec<String>,
-    /// Where they are mounted, by node.
+    /// The mount point of each volume, with the name of its Kubernetes node.
     mounts: Vec<(&'static str, PathBuf)>,
 }
 
@@ -58,8 +58,8 @@ impl SmallDisks {
         cluster.apply("default", &storage_class.to_string())?;
         for node in NODES {
             let (pid, directory) = node_process(node)?;
-            // Outside the nodes' directories, because a power cut unmounts everything in
-            // them.
+            // Mount the volumes outside the Kubernetes nodes' own directories, because a simulated
+            // power cut unmounts everything in those directories.
             let nodes = directory.parent().context("nodes have a directory")?;
             for number in 0..per_node {
                 let name = format!("{class}-{node}-{number}");
@@ -115,7 +115,8 @@ impl Drop for SmallDisks {
     }
 }
 
-/// The containerd of a node of the embedded cluster, and the node's directory.
+/// The process ID of a Kubernetes node's containerd, and the directory of that node on this
+/// machine.
 fn node_process(node: &str) -> Result<(u32, PathBuf)> {
     let cluster = variable("DYNOMITE_CLUSTER")?;
     let tail = format!("/{cluster}/{node}/containerd.toml");
@@ -129,7 +130,7 @@ fn node_process(node: &str) -> Result<(u32, PathBuf)> {
         else {
             continue;
         };
-        // A process may exit while it is being read.
+        // Ignore read errors, because a process may exit while it is being read.
         let line = fs::read_to_string(entry.path().join("cmdline")).unwrap_or_default();
         let mut words = line.split('\0');
         if !words
@@ -172,8 +173,8 @@ fn inside(pid: u32, words: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Fills a node's data volume to the last byte. The engine then deletes its replication backlog to
-/// free space, so call this again to keep the disk full.
+/// Fills a node's data volume to the last byte. The engine then frees space by deleting its
+/// replication backlog (its files of recent writes). So call this again to keep the disk full.
 pub fn fill(pod_uid: &str) -> Result<()> {
     let mut file = File::options()
         .create(true)
@@ -223,12 +224,14 @@ fn filler(pod_uid: &str) -> Result<PathBuf> {
     Ok(root(pod_uid)?.join(FILLER))
 }
 
-/// The root directory of the pod's file system, as the sidecar's launcher sees it. That process
-/// keeps running whatever happens to the store.
+/// The root directory of the sidecar container's file system, reached through `/proc`. It uses the
+/// container's launcher, the process that starts the sidecar, because the launcher keeps running
+/// whatever happens to the store.
 pub fn root(pod_uid: &str) -> Result<PathBuf> {
     let pids = harm::processes(pod_uid, LAUNCHERS)?;
-    // Try each launcher: the engine's launcher has no data volume, and process ids do not reveal
-    // the start order because they wrap around.
+    // Try the launcher of each container, and take one that sees the data volume. The engine's
+    // container does not mount it. Process IDs cannot tell the containers apart, because they wrap
+    // around.
     let mut roots = pids
         .iter()
         .map(|pid| PathBuf::from(format!("/proc/{pid}/root")));

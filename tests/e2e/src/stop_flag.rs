@@ -1,4 +1,4 @@
-//! Tells a load when to stop: when its standard input closes, or when its time is up.
+//! Tells a test client when to stop: when its standard input closes, or when its time is up.
 
 use std::io::Read as _;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A real S3 server in a test's namespace, with access to its objects.
+//! Runs a real S3 server in a test's namespace, and lets the test read and change its objects.
 
 use std::io::Write as _;
 use std::process::Stdio;
@@ -9,7 +9,7 @@ use dynomite_api::contract::{BackupPlace, Provider, StoreCredentials};
 
 use crate::{Namespace, TestCluster, holds, wait_for};
 
-/// The bucket.
+/// The name of the bucket for backups.
 pub const BUCKET: &str = "backups";
 /// The Secret with the bucket's credentials.
 pub const SECRET: &str = "s3-credentials";
@@ -93,13 +93,13 @@ impl<'a> ObjectStorage<'a> {
         ))
     }
 
-    /// The server that was started in a namespace.
+    /// Returns a handle to the S3 server that already runs in `namespace`.
     pub fn of(cluster: &'a TestCluster, namespace: &'a Namespace) -> Self {
         let namespace = namespace.name.as_str();
         Self { cluster, namespace }
     }
 
-    /// Runs a command in the server's shell.
+    /// Runs a command in the admin shell of the S3 server, which is `SeaweedFS`.
     fn shell(&self, command: &str) -> Result<String> {
         let args = [
             "exec",
@@ -134,9 +134,9 @@ impl<'a> ObjectStorage<'a> {
         let mut open = vec![prefix.to_owned()];
         while let Some(directory) = open.pop() {
             for name in self.look(&format!("/buckets/{BUCKET}/{directory}"))? {
-                // Tell objects from directories by name: each of our objects has a dot in its last
-                // segment, and no directory has. Names that begin with a dot are the server's
-                // internal entries.
+                // Tell objects from directories by name: the file name of each of our objects has a
+                // dot, and no directory name has one. Skip names that begin with a dot, which are
+                // the server's internal entries.
                 if name.starts_with('.') || name.is_empty() {
                     continue;
                 }
@@ -181,8 +181,8 @@ impl<'a> ObjectStorage<'a> {
         format!("/api/v1/namespaces/{namespace}/pods/s3:8888/proxy/buckets/{BUCKET}/{key}")
     }
 
-    /// Stores an object directly through the filer, bypassing S3 authentication, to simulate a file
-    /// that another tool uploaded earlier.
+    /// Stores an object to simulate a file that another tool uploaded earlier. It uses the server's
+    /// plain HTTP file API (the "filer"), which needs no S3 authentication.
     pub fn write(&self, key: &str, content: &[u8]) -> Result<()> {
         let path = format!(
             "/api/v1/namespaces/{}/pods/s3:8888/proxy/buckets/{BUCKET}/{key}",
@@ -206,10 +206,12 @@ impl<'a> ObjectStorage<'a> {
     }
 }
 
-/// The manifests of the server, its Service and the Secret. The server complies with the restricted
-/// Pod Security level. The filer runs as a separate program, so that it can be given the master's
-/// full address. Otherwise the filer is redirected and connects twice, after which the master often
-/// spins and uses a whole CPU.
+/// The Kubernetes manifests of the S3 server, its Service and the Secret. The server complies with
+/// the restricted Pod Security level.
+///
+/// The server is `SeaweedFS`, which has a master and a metadata server, the "filer". The filer runs
+/// as a separate program, so that it can be given the master's full address. Otherwise the filer is
+/// redirected and connects twice, and the master then often spins and uses a whole CPU.
 fn manifest() -> String {
     format!(
         r#"

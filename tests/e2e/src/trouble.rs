@@ -1,4 +1,5 @@
-//! Faults between an operator and the API server: their kinds and counts.
+//! Defines the faults that a test proxy injects between an operator and the API server, and the
+//! proxy's statistics.
 
 mod proxy;
 
@@ -11,16 +12,16 @@ pub use proxy::Proxy;
 pub enum TroubleKind {
     /// No fault: the baseline.
     Calm,
-    /// The operator is killed after every single write, before it gets the response. Once, in the
-    /// middle of a roll, the restarted operator also gets a stale version of the ring's resource,
-    /// from before the change that is being rolled out.
+    /// The operator is killed after every single write, before it gets the response. In addition,
+    /// once during a rolling restart, the restarted operator gets a stale version of the ring's
+    /// resource. That version is from before the change that is being rolled out.
     Kill,
-    /// One request in ten fails: conflicts, throttling, errors, no answer, an answer
-    /// lost after the write, expired watches.
+    /// One request in ten fails. It gets a conflict, throttling or an error, it hangs, its response
+    /// is lost after the write, or its watch expires.
     Storm,
-    /// Two operators have stale views: every other list is old, and one event in five is
-    /// lost. The leader is frozen in the middle of its work until the other operator has
-    /// taken over, and then continues.
+    /// Two operators run with stale views: every other list response is old, and one watch event in
+    /// five is lost. The leading operator is frozen in the middle of its work until the other
+    /// operator has taken over, and then continues.
     Lag,
 }
 
@@ -37,21 +38,21 @@ impl TroubleKind {
 /// The statistics of one run of the proxy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trouble {
-    /// Requests of the operators.
+    /// The number of requests that the operators have sent.
     pub requests: u64,
-    /// Requests that write.
+    /// How many of the requests were writes.
     pub writes: u64,
     /// Requests into which a fault was injected.
     pub troubled: u64,
     /// How often an operator was restarted.
     pub lives: u64,
-    /// Lists that got a stale answer.
+    /// The number of list requests that got a stale response.
     pub older_lists: u64,
     /// Watch events that were dropped.
     pub lost_events: u64,
     /// How often an operator took over from a frozen operator.
     pub takeovers: u64,
-    /// Writes that should never have happened: from an operator that is not the leader, or from an
-    /// operator that sees an older spec than the ring's nodes have.
+    /// Descriptions of writes that should never have happened. Either the operator was not the
+    /// elected leader, or it saw an older spec than the ring's nodes have.
     pub astray: Vec<String>,
 }

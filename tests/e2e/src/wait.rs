@@ -7,7 +7,8 @@ use anyhow::{Result, bail};
 
 /// The polling interval. Most polls start kubectl, which costs 0.1 s of CPU time.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// A slow poll indicates a busy machine, so the interval after it grows, up to this maximum.
+/// The maximum polling interval. The interval grows after a slow poll, because that indicates a
+/// busy machine.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Polls a condition until it holds, at most for `limit`.

@@ -1,4 +1,5 @@
-//! Fuzzes an `aclfile`: the input is parsed, serialised again, and applied to requests.
+//! Fuzzes the parser of Redis ACL files. The input is parsed, serialised again, and applied to
+//! requests.
 
 use std::convert::identity;
 
@@ -16,7 +17,8 @@ pub(crate) fn run(input: &[u8]) {
 fn answers(input: &[u8]) -> Option<String> {
     let users = parse_users(&String::from_utf8_lossy(input)).ok()?;
     for user in &users {
-        // The operator hands users to the engines in this form.
+        // Check that a serialised user can be parsed again, because the operator sends users to the
+        // engines in this form.
         parse_users(&user.to_string()).expect("a written user can be read");
     }
     let mut ring = MemoryRing::new(RingForm::classical(1, 1, "dc_one"), identity);

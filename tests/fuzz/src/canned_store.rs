@@ -14,8 +14,8 @@ use crate::memcached_requests::CannedMemcached;
 
 pub(crate) const FEED_PORT: u16 = 22123;
 
-/// The answers to data commands. The last byte of a request selects the answer, so the fuzzer
-/// controls it.
+/// The possible replies to data commands. The last byte of a request selects the reply, so the
+/// fuzzer controls which reply the engine gets.
 const ANSWERS: [&str; 8] = [
     "+OK\r\n",
     ":1\r\n",
@@ -41,7 +41,7 @@ pub(crate) struct CannedStore {
     wants_feed: bool,
     offset: usize,
     promoted_at: usize,
-    /// The effects that the leader's engine has not read yet.
+    /// The part of this store's replication stream that the leader's engine has not read yet.
     effects: BytesMut,
     effects_to: Option<Conn>,
     /// If set, this fake memcached answers all requests, and the fields above are unused.
@@ -56,8 +56,8 @@ impl CannedStore {
         }
     }
 
-    /// The `PSYNC` with which the store asks its engine for the replication stream. It is returned
-    /// once, after the store has become a replica.
+    /// Returns the `PSYNC` command with which a replica store asks its engine for the replication
+    /// stream. The command is returned only once each time the store becomes a replica.
     pub(crate) fn take_feed_request(&mut self) -> Option<Bytes> {
         std::mem::take(&mut self.wants_feed)
             .then(|| write::strings_reply(["PSYNC", "history", &(self.offset + 1).to_string()]))
@@ -123,8 +123,9 @@ impl CannedStore {
             "publish" => write::integer_reply(0),
             "replconf" if request.arg_is(1, "ack") => Bytes::new(),
             "config" if request.arg_is(1, "get") => Bytes::from_static(b"*0\r\n"),
-            // The leader's engine turns replies off before it names its replication connection, so
-            // neither command gets a reply.
+            // Send no reply to `CLIENT REPLY` or `CLIENT SETNAME`. The leader's engine turns
+            // replies off before it names its replication connection, so a real store would answer
+            // neither.
             "client" if request.arg_is(1, "reply") || request.arg_is(1, "setname") => Bytes::new(),
             "client" if request.arg_is(1, "id") => write::integer_reply(1),
             "client" | "config" | "multi" | "replconf" | "unwatch" | "watch" => {

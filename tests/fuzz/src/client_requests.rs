@@ -16,8 +16,9 @@ const FORMS: [RingForm; 4] = [
     RingForm::ordered(2, 1, "dc_quorum"),
 ];
 
-/// At this byte of the input, one tick passes and the other client starts sending. Two of them in a
-/// row split a request of one client across ticks.
+/// A separator byte in the fuzzer's input. At each separator, the engines' timers tick once, and
+/// the following bytes come from the other client. So two separators in a row split one client's
+/// request across ticks.
 const TURN: u8 = b'`';
 
 const USERS: &str = "user default on nopass ~* &* +@all\n\
@@ -41,7 +42,7 @@ pub(crate) fn take_turns(mut ring: MemoryRing<'_>, turns: &[u8]) -> String {
         ring.tick();
     }
     ring.close(clients[1]);
-    // Requests that still wait time out.
+    // Advance the clock, so that any requests that are still waiting time out.
     ring.pass(Duration::from_secs(10));
     ring.answers()
 }

@@ -1,4 +1,5 @@
-//! The targets of `cargo xtask fuzz`. Each takes any bytes, and must not panic.
+//! Defines the fuzz targets of `cargo xtask fuzz`. Each target accepts arbitrary bytes, and must
+//! not panic.
 //!
 //! | files | contents |
 //! |---|---|
@@ -22,8 +23,8 @@ pub struct FuzzTarget {
 }
 
 impl FuzzTarget {
-    /// Finds the target `DYNOMITE_FUZZ_TARGET`, and writes its starting inputs into the directory
-    /// `DYNOMITE_FUZZ_CORPUS`, if that is set.
+    /// Returns the fuzz target that the environment variable `DYNOMITE_FUZZ_TARGET` names. If
+    /// `DYNOMITE_FUZZ_CORPUS` is set, also writes the target's seed inputs into that directory.
     pub fn prepare() -> Self {
         let new = |run, starting_inputs| Self {
             run,

@@ -35,13 +35,13 @@ fn answers(input: &[u8]) -> Option<String> {
     ))
 }
 
-/// A memcached in which every key has the value 1.
+/// A fake memcached that stores nothing, and reports the value 1 for every key.
 #[derive(Default)]
 pub(crate) struct CannedMemcached(BytesMut);
 
 impl CannedMemcached {
-    /// Answers the commands in `bytes`. Panics on a command after which a real memcached's replies
-    /// would not match up with their requests.
+    /// Answers the commands in `bytes`. Panics if a command would make a real memcached's replies
+    /// get out of step with the requests.
     pub(crate) fn receive(&mut self, bytes: &[u8]) -> Bytes {
         self.0.extend_from_slice(bytes);
         let mut out = BytesMut::new();

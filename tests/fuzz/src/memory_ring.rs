@@ -1,4 +1,5 @@
-//! Real engines that are connected in memory. Bytes arrive at once, and time passes only in ticks.
+//! Runs a ring of real engines that are connected in memory, without sockets. Bytes arrive at once,
+//! and time passes only when the caller advances the simulated clock.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -14,8 +15,8 @@ use dynomite_protocol::store::StoreKind;
 
 use crate::canned_store::{CannedStore, FEED_PORT};
 
-/// The limit on deliveries between two ticks. After a forged message, two engines may answer each
-/// other for ever, and simulated time must still advance.
+/// The maximum number of messages that are delivered before the simulated clock may advance again.
+/// Without this limit, two engines could answer each other for ever after a forged message.
 const DELIVERIES_IN_A_ROW: usize = 2000;
 
 const ELECTION_TIMEOUT_TICKS: usize = 100;
@@ -57,7 +58,8 @@ impl RingForm {
         }
     }
 
-    /// A node's port is its index plus 1.
+    /// The peer address entry (host, port, rack and token) of the node with this index. Its port is
+    /// the index plus 1.
     fn seed(self, node: u16) -> Seed {
         let token = 1_383_429_731 + (u32::from(node % self.tokens) << 31);
         Seed {
@@ -126,8 +128,8 @@ pub(crate) struct MemoryRing<'a> {
     isolated: Option<usize>,
     now: Now,
     answers: Vec<u8>,
-    /// Is called with all bytes that engines send to each other, and returns the bytes to deliver
-    /// instead.
+    /// A hook that receives all bytes that the engines send to each other, and returns the bytes to
+    /// deliver instead.
     tamper: Box<dyn FnMut(Bytes) -> Bytes + 'a>,
 }
 
@@ -169,7 +171,7 @@ impl<'a> MemoryRing<'a> {
         self.pass(TICK);
     }
 
-    /// Advances the clock by `time`, and then gives each engine one tick.
+    /// Advances the clock by `time`, and then lets each engine run its timers once.
     pub(crate) fn pass(&mut self, time: Duration) {
         self.now = at(self.now.since_start + time);
         for (engine, _) in &mut self.nodes {
@@ -206,7 +208,7 @@ impl<'a> MemoryRing<'a> {
         self.settle();
     }
 
-    /// All that any client has received.
+    /// All replies that the clients have received so far, as text.
     pub(crate) fn answers(&self) -> String {
         String::from_utf8_lossy(&self.answers).into_owned()
     }

@@ -1,6 +1,6 @@
-//! A ring elects a leader, serves, loses the leader and heals, while the input replaces some of the
-//! messages between its engines. So a forged message arrives in exactly the state in which the real
-//! message would have had an effect.
+//! Fuzzes the messages between engines. A ring elects a leader, serves, loses the leader and heals,
+//! while the fuzzer's input replaces some of the messages. So a forged message arrives when the
+//! receiver is in exactly the state in which it expects the real message.
 //!
 //! ```text
 //! input:        ring (1 byte)   replacement ( SEPARATOR replacement )*
@@ -8,8 +8,8 @@
 //! ```
 //!
 //! Replacement bytes that begin with a letter are treated as the body of a consensus message, and
-//! get a valid frame. The starting inputs are recorded from an undisturbed run, so they stay up to
-//! date when the protocol changes.
+//! are wrapped in a valid frame. The seed inputs are recorded from an undisturbed run, so they stay
+//! up to date when the protocol changes.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -63,8 +63,9 @@ fn answers(input: &[u8]) -> Option<String> {
     ))
 }
 
-/// Runs the scenario, and calls `pass_on` for each message between engines. Once message number
-/// `last` has passed, it skips to a final write at each node.
+/// Runs the fixed scenario on a ring, and calls `pass_on` for each message between engines. After
+/// message number `last`, it skips the rest of the scenario, and only sends a final write to each
+/// node.
 fn play(form: u8, last: u16, mut pass_on: impl FnMut(u16, &[u8], &mut BytesMut)) -> String {
     let next = Cell::new(0_u16);
     let mut ring = MemoryRing::new(FORMS[usize::from(form) % FORMS.len()], |bytes| {
@@ -129,7 +130,8 @@ fn body_of(message: &[u8]) -> Option<Bytes> {
     (header.kind == Kind::Order).then(|| reply::string(&rest.freeze()))?
 }
 
-/// The first and the last message of each kind and length, in each ring.
+/// Builds the fuzzer's seed inputs from undisturbed runs. For each kind of ring, it takes the first
+/// and the last message of each type and length.
 pub(crate) fn starting_inputs() -> Vec<Vec<u8>> {
     let mut inputs = BTreeMap::new();
     for form in 0..4 {

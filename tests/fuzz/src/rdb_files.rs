@@ -1,5 +1,5 @@
-//! Fuzzes an RDB file: the input is verified, re-sharded and exported. Its first byte sets the size
-//! of the chunks in which the file arrives.
+//! Fuzzes the RDB parser. The input is treated as an RDB file, and is verified, re-sharded and
+//! exported. The input's first byte sets the size of the chunks in which the file arrives.
 
 use std::fs;
 
@@ -19,8 +19,8 @@ const FIXTURES: &str = concat!(
 
 const HEADER_BYTES: usize = 9;
 
-/// The end of an RDB file with the checksum turned off. With a checksum, every mutated file would
-/// be rejected.
+/// The bytes that end an RDB file whose checksum is turned off. The seed inputs use this ending,
+/// because a checksum would make the parser reject every mutated file.
 const END: &[u8] = b"\xff\0\0\0\0\0\0\0\0";
 
 pub(crate) fn run(input: &[u8]) {
@@ -51,7 +51,8 @@ fn is_accepted(input: &[u8]) -> bool {
     is_sound && filtered && exported
 }
 
-/// The files that real stores wrote for our tests, and each of their keys as a file of its own.
+/// Builds the fuzzer's seed inputs from the RDB files that real stores wrote for our tests. Each
+/// file is one input, and each of its keys is another input, as a file of its own.
 pub(crate) fn starting_inputs() -> Vec<Vec<u8>> {
     let mut inputs = Vec::new();
     for entry in fs::read_dir(FIXTURES)

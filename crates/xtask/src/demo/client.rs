@@ -1,5 +1,5 @@
-//! A connection to the ring through redis-cli, which runs on this machine or in a pod. Running it
-//! in a pod works on every kind of cluster.
+//! Connects to the ring through redis-cli, which runs on this machine or in a pod. Running
+//! redis-cli in a pod works on every kind of cluster.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, Command, Stdio};
@@ -17,12 +17,13 @@ use crate::process;
 pub(super) const PORT: u16 = 8102;
 /// Where a node's containers find the ring's CA.
 pub(super) const CA_IN_POD: &str = "/run/dynomite/ca.crt";
-/// The kubectl output format that prints the password from the ring's Secret for applications.
+/// The kubectl output format that prints the password which applications use, from the ring's
+/// Secret.
 pub(super) const PASSWORD: &str = "go-template={{.data.password | base64decode}}";
-/// The answer that acknowledges a write.
+/// The reply to a successful write, as `redis-cli --csv` prints it.
 pub(super) const OK: &str = r#""OK""#;
 
-/// The timeout for an answer. The engine's own timeouts return an error long before this.
+/// The timeout for a reply. The engine's own timeouts return an error long before this.
 const ANSWER_TIMEOUT: Duration = Duration::from_mins(1);
 
 pub(super) struct Client {
@@ -84,7 +85,7 @@ impl Client {
 
 impl Drop for Client {
     fn drop(&mut self) {
-        // The process may have exited already.
+        // Ignore errors, because the process may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

@@ -1,5 +1,5 @@
-//! The demo's measurement: it writes before and during the faults, and reads every key back
-//! afterwards.
+//! Counts the writes that the demo's ring loses. It writes keys before and during the faults, and
+//! reads every key back afterwards.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +25,7 @@ pub(super) trait Subject {
 
 /// The demo's result: the final state of the ring, and the counts of the writes.
 pub(super) struct Count {
-    /// The view of the healed ring.
+    /// The status of the healed ring, as text for the user.
     view: String,
     loaded: u32,
     writes: Writes,
@@ -65,7 +65,7 @@ impl Count {
         })
     }
 
-    /// Prints the view and the counts, and fails if a write was lost.
+    /// Prints the ring's status and the counts of the writes. Fails if a write was lost.
     pub(super) fn conclude(&self) -> Result<()> {
         say(&format!("\n{}\n", self.view));
         let under_faults = self.writes.acknowledged.len();

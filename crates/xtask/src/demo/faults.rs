@@ -1,4 +1,5 @@
-//! The demo's faults. Each fault begins when the ring has healed from the fault before.
+//! Injects the demo's faults into a ring on Kubernetes. Each fault begins when the ring has healed
+//! from the previous fault.
 
 use anyhow::{Context as _, Result};
 use workshop::cluster::NodeAction;
@@ -101,7 +102,8 @@ pub(super) fn inject(
     })
 }
 
-/// Runs a stage whose name stays on the terminal, as a heading for the nodes' status changes.
+/// Runs `fault` as a step of the demo. The step's name stays on the terminal, as a heading for the
+/// nodes' status changes.
 pub(super) fn announce<T>(
     stages: &mut Stages,
     name: &str,
@@ -113,8 +115,9 @@ pub(super) fn announce<T>(
     })
 }
 
-/// Picks a node that is not on the operator's machine. The ring would serve without the operator,
-/// but the status that the demo shows would not be updated.
+/// Picks the node that will suffer the faults. It must not run on the same Kubernetes node as the
+/// operator. The ring would serve without the operator, but nothing would update the status that
+/// the demo shows.
 fn victim<'a>(cluster: &RunningCluster, ring: &'a Ring, racks: &[String]) -> Result<&'a Node> {
     let get = ["--namespace", OPERATOR_NAMESPACE, "get", "pods"];
     let operator = process::read(

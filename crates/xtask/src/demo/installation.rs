@@ -11,13 +11,13 @@ use crate::cluster::{self, ClusterOrigin, RunningCluster};
 use crate::stage::{Stage, Stages};
 use crate::{image, process, workspace};
 
-/// Where the operator is installed, and the name of its release. The guides use the same names.
+/// The operator's namespace, and the name of its Helm release. The guides use the same names.
 pub(super) const OPERATOR_NAMESPACE: &str = "dynomite-system";
 pub(super) const RELEASE: &str = "dynomite-operator";
 
 pub(super) const NAMESPACE: &str = "demo";
 
-/// The example ring's manifest, and the ring's name in it.
+/// The path of the example ring's YAML file, and the ring's name in that file.
 const EXAMPLE: &str = "deploy/examples/three-zones.yaml";
 pub(super) const RING: &str = "ring";
 

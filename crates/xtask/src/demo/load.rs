@@ -1,4 +1,4 @@
-//! A small, steady load that records which writes the ring acknowledged.
+//! Writes to the ring at a low, steady rate, and records which writes the ring acknowledged.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -29,7 +29,8 @@ pub(super) struct Load {
 }
 
 impl Load {
-    /// Writes each key from `first_key` on only once, because an overwrite would hide a lost write.
+    /// Starts a thread that writes keys numbered from `first_key` upwards. It writes each key only
+    /// once, because an overwrite would hide a lost write.
     pub(super) fn start(mut client: Client, data: SampleData, first_key: u32) -> Self {
         let (running, stopped) = mpsc::channel();
         let acknowledged = Arc::new(AtomicUsize::new(0));

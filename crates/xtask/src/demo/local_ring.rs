@@ -1,4 +1,5 @@
-//! The demo on the ring of `dynomite-local`, which needs neither root nor a cluster.
+//! Runs the demo on a ring of local processes that `dynomite-local` starts. This needs neither root
+//! nor a cluster.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -75,8 +76,8 @@ impl LocalRing {
         let (program, dir) = (programs.join(PROGRAM), workspace::target().join(name));
         stages.run("ring", |stage| {
             let mut status = Command::new(&program);
-            // `status` succeeds only if all nodes serve, but it prints a table whenever the ring is
-            // running. So check the output.
+            // Detect a running ring by the output of `status`, which is empty unless the ring runs.
+            // The exit code would not do, because it is zero only if all nodes serve.
             let table = status.args(["status", "--dir"]).arg(&dir).output()?.stdout;
             ensure!(
                 table.is_empty(),
@@ -138,8 +139,8 @@ impl LocalRing {
         Ok(())
     }
 
-    /// Runs a command of `dynomite-local`, and prints the nodes' changes. Returns the number of
-    /// writes that were acknowledged until the ring reached its goal.
+    /// Runs a command of `dynomite-local`, waits until `is_reached` is true, and prints the nodes'
+    /// status changes. Returns the number of writes that the ring acknowledged during the wait.
     fn change(
         &mut self,
         words: [&str; 2],

@@ -1,8 +1,9 @@
 //! `cargo xtask demo`: starts a ring, breaks it under load, and counts the lost writes.
 //!
-//! - `count`, with `client`, `sample_data` and `load`: the writes, and their check
-//! - `installation`, `ring_status`, `faults`: the ring on a cluster, a killed store and a zone without power
-//! - `local_ring`: the same without a cluster
+//! - `count`, with `client`, `sample_data` and `load`: writes keys, and checks that none is lost
+//! - `installation`, `ring_status`, `faults`: installs a ring on a cluster, kills a store, and
+//!   powers off a zone
+//! - `local_ring`: does the same without a cluster
 
 mod client;
 mod count;
@@ -84,7 +85,7 @@ pub(crate) fn rehearse(cluster: &RunningCluster, stages: &mut Stages) -> Result<
     show(cluster, None, KEYS, stages)?.conclude()
 }
 
-/// The images of the example ring.
+/// The paths of the container image archives that the example ring needs.
 pub(crate) fn archives() -> [PathBuf; 2] {
     ["dynomite-operator", "valkey8"].map(image::archive)
 }

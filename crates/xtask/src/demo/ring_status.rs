@@ -1,4 +1,4 @@
-//! The ring's status, parsed and as a table.
+//! Reads the status of the demo's ring, and formats it as a table.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -35,7 +35,7 @@ pub(super) fn view(cluster: &RunningCluster) -> Result<String> {
 /// The parts of a `DynomiteCluster` that the demo needs.
 #[derive(Debug, Default)]
 pub(crate) struct Ring {
-    /// Whether the condition Ready is true for the generation that was applied.
+    /// Whether the condition Ready is true, and the status refers to the spec's current generation.
     pub(crate) ready: bool,
     /// The message of the condition Ready.
     pub(crate) message: String,
@@ -52,7 +52,7 @@ pub(crate) struct Node {
     pub(crate) ready: bool,
     token: String,
     phase: String,
-    /// The Kubernetes node.
+    /// The name of the Kubernetes node that runs this node's pod.
     pub(crate) machine: String,
     pub(crate) zone: String,
 }
@@ -105,7 +105,8 @@ impl Ring {
         loop {
             let ring = Self::read(cluster)?;
             let lines = ring.lines();
-            // Print nothing for a new ring, where every phase of every node would be a line.
+            // Print no changes while a new ring starts, because every phase of every node would get
+            // a line.
             if !self.nodes.is_empty() {
                 for line in lines.iter().filter(|line| !known.contains(line)) {
                     say(&format!("      {line}"));

@@ -1,4 +1,4 @@
-//! Numbered keys with values that can be checked.
+//! Writes numbered keys with predictable values, and checks them later.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -14,7 +14,8 @@ const READ_BACKOFF: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Copy)]
 pub(super) struct SampleData {
-    /// Part of every value, so that the data of an earlier demo cannot hide a lost write.
+    /// The start time of this demo, in seconds. It is part of every value, so that the data of an
+    /// earlier demo cannot hide a lost write.
     run: u64,
 }
 

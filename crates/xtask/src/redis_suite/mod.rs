@@ -1,9 +1,10 @@
-//! `cargo xtask redis-suite`: Redis' own tests against a bare server and against rings.
+//! `cargo xtask redis-suite`: runs Redis' own test suite against a plain Redis server (the "bare
+//! server") and against rings, and compares the results.
 //!
-//! - `servers`: the processes that one unit (a test file of the suite) talks to
-//! - `unit`, `driver.tcl`: one unit's run, with time limits
-//! - `outcomes`: what a unit's log says about each test
-//! - `pass_rate`: how many of the tests that the bare server passes also pass against a ring
+//! - `servers`: starts the processes that one unit (a test file of the suite) talks to
+//! - `unit`, `driver.tcl`: runs one unit, with time limits
+//! - `outcomes`: reads each test's result from a unit's log
+//! - `pass_rate`: counts how many of the tests that the bare server passes also pass against a ring
 
 mod outcomes;
 mod pass_rate;
@@ -22,23 +23,24 @@ use workshop::{image, process, tools, workspace};
 use outcomes::UnitOutcomes;
 use pass_rate::PassRate;
 
-/// Tests with these tags need a server's internals, a second server, or much time.
+/// The tags of the Redis tests that are skipped, because they need a server's internals, a second
+/// server, or much time.
 const LEFT_OUT: &str = "-slow -needs:repl -needs:debug -needs:pfdebug -needs:save \
     -needs:config-maxmemory -needs:config-resetstat -external:skip";
 
 /// The options of `cargo xtask redis-suite`.
 #[derive(clap::Args)]
 pub struct RedisSuiteArguments {
-    /// Run only this unit, such as `unit/type/list`; can be repeated.
+    /// Run only this test file of Redis' suite, such as `unit/type/list`; can be repeated.
     #[arg(long = "unit", value_name = "UNIT")]
     units: Vec<String>,
     /// Run only the ring with this many nodes.
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=2))]
     nodes: Option<u8>,
-    /// Reuse the bare server's results of an earlier run.
+    /// Reuse the results that an earlier run got from plain Redis, instead of testing it again.
     #[arg(long)]
     reuse_bare: bool,
-    /// How many units run at the same time.
+    /// How many test files run at the same time.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=64))]
     jobs: u8,
 }
@@ -66,18 +68,18 @@ const GOALS: [Goal; 2] = [
     },
 ];
 
-/// The programs and directories that all units use.
+/// The programs and directories that the runs of all test files share.
 struct Setup {
     store: PathBuf,
     engine: PathBuf,
-    /// The unpacked source package.
+    /// The directory with Redis' unpacked source, which contains the test suite.
     source: PathBuf,
     output: PathBuf,
 }
 
-/// One run of all units against one kind of server.
+/// The settings for running all test files once, against either plain Redis or a ring.
 struct Pass {
-    /// The number of nodes in the ring, or 0 for a bare server.
+    /// The number of nodes in the ring, or 0 for plain Redis.
     nodes: u8,
     tags: String,
     logs: PathBuf,
@@ -158,7 +160,8 @@ fn prepare(output: PathBuf, stages: &mut Stages) -> Result<Setup> {
     })
 }
 
-/// Unpacks the source of the store's version, with the store's `redis-cli` where the suite expects it.
+/// Unpacks the Redis source of the same version as `store`, and returns its directory. Also copies
+/// the store's `redis-cli` to the path at which the test suite expects it.
 fn fetch_source(store: &Path, output: &Path, stage: &Stage) -> Result<PathBuf> {
     let said = process::read(Command::new(store).arg("--version"))?;
     let version = said.split(' ').find_map(|word| word.strip_prefix("v="));
@@ -178,7 +181,8 @@ fn fetch_source(store: &Path, output: &Path, stage: &Stage) -> Result<PathBuf> {
     Ok(source)
 }
 
-/// The units that were asked for, or else all.
+/// Lists the suite's test files ("units") that are in `wanted`, or all of them if `wanted` is
+/// empty.
 fn units(source: &Path, wanted: &[String]) -> Result<Vec<String>> {
     let mut list = Command::new("tclsh");
     list.args(["tests/test_helper.tcl", "--list-tests"]);
@@ -192,7 +196,7 @@ fn units(source: &Path, wanted: &[String]) -> Result<Vec<String>> {
     Ok(all)
 }
 
-/// The outcomes of each unit, in the order of `units`.
+/// Runs the test files in `units` on `jobs` threads, and returns their outcomes in the same order.
 fn run_pass(
     setup: &Setup,
     pass: &Pass,

@@ -1,25 +1,28 @@
-//! Reads the driver's log of one unit.
+//! Reads each test's outcome from the log that `driver.tcl` writes for one unit (a test file of
+//! Redis' suite).
 
 use std::collections::BTreeMap;
 
-/// A test's name, and how many earlier tests of the unit have that name.
+/// Identifies a test by its name, and by the number of earlier tests with that name in the same
+/// file.
 pub(super) type TestName = (String, usize);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Loss {
     /// The ring refused a command with this error.
     Refused(String),
-    /// An answer or the test took too long.
+    /// A reply, or the test as a whole, took too long.
     TimeLimit,
     /// An assertion failed.
     OtherAnswer,
-    /// The unit, or one of its blocks of tests, was aborted before it reached this test.
+    /// The test did not run, because its file or its block of tests was aborted earlier.
     NotRun,
 }
 
 #[derive(Default)]
 pub(super) struct UnitOutcomes {
-    /// Every test that has begun; a failed test has its reason and message.
+    /// Every test that has begun. The value is `None` if the test passed, and otherwise the kind of
+    /// failure with its message.
     tests: BTreeMap<TestName, Option<(Loss, String)>>,
     /// The errors that occurred outside a test and aborted a block of tests.
     aborts: Vec<String>,
@@ -62,7 +65,7 @@ impl UnitOutcomes {
         unit
     }
 
-    /// Whether the driver reached the end of the unit, and left out no block.
+    /// Whether the test file ran to its end, with no block of tests aborted.
     pub(super) fn is_complete(&self) -> bool {
         self.complete && self.aborts.is_empty()
     }

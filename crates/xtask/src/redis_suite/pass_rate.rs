@@ -1,4 +1,5 @@
-//! A ring's pass rate: the percentage that it passes of those tests that the bare server passes.
+//! Computes a ring's pass rate in Redis' test suite. Only the tests that a plain Redis server (the
+//! "bare server") passes are counted.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,9 +15,11 @@ pub(super) struct PassRate {
     expected: usize,
     /// How many tests the bare server fails.
     not_counted: usize,
-    /// The units in which the bare server hangs, so that their later tests are not counted.
+    /// The test files that the bare server did not finish, for example because it hung. Their
+    /// remaining tests are not counted.
     incomplete: Vec<String>,
-    /// Each kind of failure with one line for each test, the most frequent kind first.
+    /// The ring's failures, grouped by kind, with one line for each test. The most frequent kind
+    /// comes first.
     lost: Vec<(String, Vec<String>)>,
 }
 
@@ -73,7 +76,8 @@ impl PassRate {
         text
     }
 
-    /// One line for each kind of failure.
+    /// Formats a summary with one line for each kind of failure, and the number of tests that
+    /// failed so.
     pub(super) fn kinds(&self) -> String {
         let mut text = String::new();
         for (kind, tests) in &self.lost {
@@ -82,7 +86,7 @@ impl PassRate {
         text
     }
 
-    /// Every failure with its message, below its kind.
+    /// Formats every failed test with its message, grouped by the kind of failure.
     pub(super) fn failures(&self) -> String {
         let mut text = String::new();
         for (kind, tests) in &self.lost {

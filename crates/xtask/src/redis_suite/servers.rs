@@ -1,4 +1,5 @@
-//! A bare store, or a ring of one rack, as processes on loopback.
+//! Starts the servers for Redis' test suite as processes on the loopback interface: either a plain
+//! ("bare") Redis, or a ring of one rack.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -21,7 +22,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 const PORTS: Range<u16> = 12_000..20_000;
 
 pub(super) struct Servers {
-    /// Where the suite connects.
+    /// The address to which the test suite connects.
     pub(super) entry: SocketAddr,
     /// The stores of a ring; empty for a bare store.
     pub(super) stores_behind: Vec<SocketAddr>,
@@ -36,7 +37,7 @@ struct NodeAddresses {
 }
 
 impl Servers {
-    /// Starts a ring of `nodes`, or a bare store for 0, and waits until it serves.
+    /// Starts a ring of `nodes` nodes, or a plain Redis if `nodes` is 0, and waits until it serves.
     pub(super) fn start(setup: &Setup, nodes: u8, directory: &Path) -> Result<Self> {
         let mut processes = Vec::new();
         if nodes == 0 {
@@ -82,7 +83,8 @@ impl Servers {
     }
 }
 
-/// Some tests expect the server on 127.0.0.1, so the servers differ by port.
+/// Finds a free port on 127.0.0.1. All servers use this IP address, because some Redis tests expect
+/// it.
 fn free_address() -> Result<SocketAddr> {
     static GIVEN: AtomicUsize = AtomicUsize::new(0);
     let first = std::process::id() as usize * 1000;
@@ -100,7 +102,7 @@ fn free_address() -> Result<SocketAddr> {
 fn start_store(setup: &Setup, address: SocketAddr, directory: &Path) -> Result<BackgroundProcess> {
     let port = address.port().to_string();
     let mut command = Command::new(&setup.store);
-    // Redis' own CI starts its external server with these settings.
+    // Use the settings with which Redis' own CI starts an external server for this suite.
     command
         .current_dir(directory)
         .args(["--bind", "127.0.0.1", "--port", &port, "--save", ""])

@@ -1,5 +1,5 @@
-//! Runs one unit of the suite against fresh servers, so that no unit is affected by the state that
-//! another left behind.
+//! Runs one unit (a test file of Redis' suite) against fresh servers, so that no unit is affected
+//! by the state that another left behind.
 
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -14,8 +14,8 @@ use super::{Pass, Setup};
 use crate::filesystem;
 use crate::process::BackgroundProcess;
 
-/// A unit whose log has not grown for this long is killed. This catches hangs that the driver's
-/// own, shorter timeouts miss.
+/// A unit is killed when its log has not grown for this long. This catches hangs that the shorter
+/// timeouts in the Tcl script `driver.tcl` miss.
 const NO_OUTPUT_TIMEOUT: Duration = Duration::from_mins(6);
 
 const LOG: &str = "suite.log";
@@ -24,7 +24,7 @@ fn directory(pass: &Pass, unit: &str) -> PathBuf {
     pass.logs.join(unit.replace('/', "-"))
 }
 
-/// Runs a unit and leaves its log.
+/// Runs one test file, and writes its output to a log file that `outcomes` reads.
 pub(super) fn run(setup: &Setup, pass: &Pass, unit: &str) -> Result<()> {
     let directory = directory(pass, unit);
     filesystem::empty_directory(&directory)?;
@@ -54,7 +54,8 @@ pub(super) fn run(setup: &Setup, pass: &Pass, unit: &str) -> Result<()> {
     Ok(())
 }
 
-/// The outcomes of the unit's last run. Without a log, no test has passed.
+/// Reads the outcomes of a test file's last run from its log. If there is no log, no test counts as
+/// passed.
 pub(super) fn outcomes(pass: &Pass, unit: &str) -> UnitOutcomes {
     let log = fs::read(directory(pass, unit).join(LOG)).unwrap_or_default();
     UnitOutcomes::parse(&String::from_utf8_lossy(&log))

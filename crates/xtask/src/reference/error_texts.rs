@@ -6,19 +6,21 @@ use syn::Lit;
 
 use crate::tidy::rust_source::Source;
 
-/// Stands for a part of a text that is filled in at run time.
+/// The placeholder for a part of an error text that is filled in at run time.
 pub(super) const VARIABLE: char = '…';
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ErrorText {
     /// The text as a client shows it, without the protocol's framing.
     pub(super) text: String,
-    /// What follows "Executed:" in the comment above the text.
+    /// The text after "Executed:" in the comment above the error. It says whether the failed
+    /// command took effect, and what the client should do.
     pub(super) note: Option<String>,
     pub(super) is_in_script: bool,
 }
 
-/// The errors in the shipped code of a file, including those in its inline Lua scripts.
+/// Finds the error texts in a Rust file, including those in its inline Lua scripts. Test code is
+/// skipped.
 pub(super) fn in_rust(source: &Source) -> Result<Vec<ErrorText>> {
     let tokens = source.text.parse().map_err(|it| anyhow!("{it}"))?;
     let lines: Vec<_> = source.text.lines().collect();
@@ -30,12 +32,13 @@ pub(super) fn in_rust(source: &Source) -> Result<Vec<ErrorText>> {
             Lit::ByteStr(it) => (String::from_utf8_lossy(&it.value()).into_owned(), true),
             _ => continue,
         };
-        // A doc comment is a literal too.
+        // Skip test code. Also skip doc comments, which the tokenizer reports as string literals.
         if !source.ships(line) || lines[line - 1].trim_start().starts_with("//") {
             continue;
         }
         let note = note_above(&lines[..line - 1]);
-        // A reply in wire format ends with CRLF. Without that, the string is a prefix to compare with.
+        // Treat a wire-format string without the final CRLF as a mere prefix of an error. The code
+        // compares replies with such strings, and does not send them.
         let is_prefix = (is_bytes || raw.starts_with('-')) && !raw.ends_with("\r\n");
         let mut text = without_placeholders(raw.trim_start_matches('-').trim_end());
         if is_prefix {
@@ -43,7 +46,8 @@ pub(super) fn in_rust(source: &Source) -> Result<Vec<ErrorText>> {
         } else if text.starts_with(';') {
             text.insert(0, VARIABLE);
         }
-        // A note also marks a text that is only the start or the end of an error.
+        // Also accept any string whose comment has an "Executed:" note, even if the string is only
+        // the start or the end of an error.
         if is_error(&text) && !is_prefix || note.is_some() {
             found.push(ErrorText {
                 text,
@@ -66,7 +70,8 @@ fn literals(tokens: TokenStream) -> Vec<Literal> {
     tokens.into_iter().flat_map(each).collect()
 }
 
-/// Whether a text begins with an error code of Redis or memcached, and has words of its own after it.
+/// Whether a text begins with an error code of Redis or memcached, followed by a message with
+/// letters in it.
 fn is_error(text: &str) -> bool {
     const CODES: &str = "ERR BUSY CROSSSLOT DENIED EXECABORT LOADING NOAUTH NOPERM NOPROTO NOSCRIPT \
                          OOM TRYAGAIN UNBLOCKED WRONGPASS CLIENT_ERROR SERVER_ERROR Dynomite:";
@@ -76,7 +81,7 @@ fn is_error(text: &str) -> bool {
     })
 }
 
-/// Replaces each `{placeholder}` of a format string.
+/// Replaces each `{placeholder}` of a format string with an ellipsis.
 fn without_placeholders(text: &str) -> String {
     let mut pieces = text.split('{');
     let mut result = pieces.next().unwrap_or_default().to_owned();
@@ -89,7 +94,8 @@ fn without_placeholders(text: &str) -> String {
     result
 }
 
-/// Reads the comment above the statement or item that continues after `lines`.
+/// Returns the text after "Executed:" in the comment above a string literal. `lines` are the source
+/// lines that precede the literal.
 fn note_above(lines: &[&str]) -> Option<String> {
     let is_comment = |line: &&str| line.starts_with("//");
     let upwards = lines.iter().rev().map(|it| it.trim());
@@ -102,7 +108,8 @@ fn note_above(lines: &[&str]) -> Option<String> {
     Some(comment.join(" ").split_once("Executed: ")?.1.to_owned())
 }
 
-/// The errors in a script. Its strings have single quotes, and `..` joins them with other values.
+/// Finds the error texts in a Lua script. They must be in single quotes, and may be joined with
+/// other values by `..`.
 pub(super) fn in_lua(script: &str) -> Vec<ErrorText> {
     let starts = script.match_indices('\'').map(|(at, _)| &script[at..]);
     starts

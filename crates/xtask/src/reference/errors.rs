@@ -1,8 +1,9 @@
-//! The page of errors, from the error texts in the engine's Rust and Lua sources.
+//! Generates the manual's page of errors from the error texts in the engine's Rust and Lua sources.
 //!
-//! Every string that begins with an error code gets a row. Most are refusals that end with their own
-//! advice. Any other error of ours needs a paragraph such as `Executed: maybe. Retry.` in the
-//! comment above it; without one, the page cannot be written.
+//! Every string that begins with an error code gets a row. Most of these errors refuse a command,
+//! and their text ends with advice. Any other error of Dynomite's own needs a paragraph such as
+//! `Executed: maybe. Retry.` in the comment above it. If that paragraph is missing, generating the
+//! page fails.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -15,7 +16,7 @@ use super::{GENERATED, cell};
 use crate::filesystem::read_text;
 use crate::tidy::{find_files, rust_source};
 
-/// The folders whose code answers clients.
+/// The folders that are searched for error texts, because their code replies to clients.
 const FOLDERS: [&str; 5] = [
     "crates/dynomite-engine/src",
     "crates/dynomite-order/src",
@@ -23,9 +24,11 @@ const FOLDERS: [&str; 5] = [
     "crates/dynomite-protocol/src/resp",
     "crates/dynomite-server/src",
 ];
-/// Has the beginnings of errors, to compare answers with them.
+/// A file that the search skips. It only holds prefixes of errors, with which the engine compares
+/// replies.
 const PATTERNS: &str = "crates/dynomite-engine/src/answer/errors.rs";
-/// Has the errors of requests that fail on their way, whose outcome must never be assumed.
+/// The file with the errors of requests that fail in transit. Such a request may have been
+/// executed, so each of these errors needs an explicit "Executed:" note.
 const FAILURES: &str = "crates/dynomite-engine/src/error_text.rs";
 
 const INTRODUCTION: &str = "\
@@ -48,7 +51,7 @@ const PERMISSION_ADVICE: &str =
     "Extend the [user's permissions](users.md), or connect as another user.";
 const IMITATED_ADVICE: &str = "Correct the request. A single server refuses it too.";
 
-/// The variants are in the order of the page.
+/// Whether the failed command took effect. The page sorts its rows in the order of these variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Executed {
     Maybe,
@@ -60,9 +63,9 @@ enum Executed {
 #[derive(Debug, PartialEq, Eq)]
 enum Row {
     Own(Executed, String),
-    /// A refusal in the words of Redis or memcached.
+    /// An error that copies the text of a Redis or memcached error.
     Imitated,
-    /// Only another engine gets it.
+    /// An error that is sent only to another engine, never to a client.
     Internal,
 }
 
@@ -144,7 +147,7 @@ fn row(error: &ErrorText, needs_note: bool) -> Result<Row> {
     };
     let advice = match (advice.trim(), advice_in(&error.text)) {
         ("", Some(advice)) => advice,
-        // A comment in a script would change its digest.
+        // Use generic advice, because a note in a comment would change the Lua script's digest.
         ("", None) if error.is_in_script => {
             "Avoid this command, or remove the cause that the error names.".to_owned()
         }

@@ -1,4 +1,5 @@
-//! The page of fields: one table for each object in the schemas of the custom resources.
+//! Generates the manual's page of fields, with one table for each object in the schemas of the
+//! custom resources.
 
 use std::fmt::Write as _;
 

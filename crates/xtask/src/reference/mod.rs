@@ -1,6 +1,7 @@
-//! The pages of the manual that are generated from the code.
+//! Generates the manual's reference pages of errors, fields and reasons from the code.
 //!
-//! The page of metrics needs running programs, so tests write it: `dynomite_rig::metrics_page`.
+//! The page of metrics is not generated here, because that needs running programs. Tests write it
+//! instead: see `dynomite_rig::metrics_page`.
 
 mod error_texts;
 mod errors;
@@ -15,7 +16,8 @@ use crate::workspace;
 
 const GENERATED: &str = "<!-- `cargo xtask crds` writes this page from comments in the code. -->";
 
-/// Each page with its text. `definitions` is the list of custom resource definitions, in JSON.
+/// Returns the path and the text of each generated page. `definitions` is the list of custom
+/// resource definitions, in JSON.
 pub(crate) fn pages(definitions: &str) -> Result<[(PathBuf, String); 3]> {
     let root = workspace::root();
     let definitions: Vec<_> = serde_json::from_str(definitions)?;

@@ -1,5 +1,5 @@
-//! The page of reasons, generated from the doc comments of the constants and enum variants that
-//! define them.
+//! Generates the manual's page on the reasons of conditions and Events. The text comes from the doc
+//! comments of the constants and enum variants that define the reasons.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -11,7 +11,8 @@ use super::{GENERATED, cell};
 use crate::filesystem::read_text;
 use crate::tidy::find_files;
 
-/// The title of a section, and its files below `crates/`.
+/// The sections of the page. Each has a title, and the source files below `crates/` that define its
+/// reasons.
 const SECTIONS: [(&str, &[&str]); 6] = [
     ("Conditions", &["dynomite-api/src/crd/condition.rs"]),
     (
@@ -76,8 +77,8 @@ pub(super) fn page(root: &Path) -> Result<String> {
     Ok(page)
 }
 
-/// Finds a reason of an Event or a notice that is written as a string literal instead of a
-/// constant, and so would be missing from the page.
+/// Finds a reason for an Event or a status message that `source` writes as a string literal instead
+/// of a constant. Such a reason would be missing from the generated page.
 fn unlisted(source: &str) -> Option<&str> {
     let calls = [
         "Action::normal(",
@@ -95,8 +96,9 @@ fn unlisted(source: &str) -> Option<&str> {
     arguments.find_map(|rest| rest.trim_start().strip_prefix('"')?.split('"').next())
 }
 
-/// The public string constants and enum variants of a rustfmt-formatted file, each with its doc
-/// comment. A constant may be defined as another constant, which is then looked up in `contract`.
+/// Returns the public string constants and enum variants of a rustfmt-formatted file, each with its
+/// doc comment. If a constant is defined as another constant, its value is looked up in `contract`,
+/// the source text of `dynomite_api::contract`.
 fn meanings(source: &str, contract: &str) -> Result<BTreeMap<String, String>> {
     let mut found = BTreeMap::new();
     let mut comment = String::new();

@@ -13,9 +13,9 @@ use crate::filesystem::empty_directory;
 use crate::stage::Stage;
 use crate::{filesystem, image, manifests, process, workspace};
 
-/// The directory with the joined image, as an OCI layout.
+/// The directory that holds the multi-architecture image, as an OCI layout.
 pub(super) const LAYOUT: &str = "image";
-/// The file with the joined image's repository and digest.
+/// The file that holds the repository and the digest of the multi-architecture image.
 pub(super) const REFERENCE: &str = "image.txt";
 /// The file with the CRDs and the operator, for users without Helm.
 pub(super) const MANIFESTS: &str = "install.yaml";
@@ -23,7 +23,8 @@ pub(super) const MANIFESTS: &str = "install.yaml";
 const ARCHITECTURES: [&str; 2] = ["amd64", "arm64"];
 const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 
-/// Completes the release in `directory`, for each architecture that has its archive there.
+/// Assembles the release in `directory` from the per-architecture image archives that are there.
+/// Writes the combined image, the Helm chart, the manifests and the checksums.
 pub(super) fn run(directory: &Path, repository: &str, helm: &Path, stage: &Stage) -> Result<()> {
     check_repository(repository)?;
     let stem = |architecture: &str| format!("{NAME}-{VERSION}-{architecture}");
@@ -74,7 +75,8 @@ fn check_repository(repository: &str) -> Result<()> {
     Ok(())
 }
 
-/// The entry in the multi-architecture index for the archive that was unpacked last.
+/// Returns the entry for the multi-architecture image index that describes the image last unpacked
+/// into `layout`.
 fn descriptor(layout: &Path, architecture: &str) -> Result<Value> {
     let index: Value = serde_json::from_slice(&fs::read(layout.join("index.json"))?)?;
     let manifest = &index["manifests"][0];
@@ -84,7 +86,8 @@ fn descriptor(layout: &Path, architecture: &str) -> Result<Value> {
     }))
 }
 
-/// Makes the index of `images` the layout's only image, and returns its digest.
+/// Writes a multi-architecture index of `images`, and makes it the only image of the OCI layout.
+/// Returns the index's digest.
 fn write_index(layout: &Path, images: &[Value]) -> Result<String> {
     let index = |entries: &[Value]| {
         json!({"schemaVersion": 2, "mediaType": INDEX, "manifests": entries}).to_string()
@@ -137,7 +140,7 @@ fn package_chart(directory: &Path, repository: &str, digest: &str, helm: &Path) 
     Ok(fs::remove_dir_all(copy)?)
 }
 
-/// The chart's values, with the released image in place of the one for development.
+/// Returns the chart's `values.yaml`, with the released image in place of the development image.
 fn with_image(values: &str, repository: &str, digest: &str) -> Result<String> {
     let parts = values.split_once("\nimage:\n");
     let parts =

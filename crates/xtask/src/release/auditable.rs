@@ -1,4 +1,5 @@
-//! cargo-auditable puts a list of crates into each binary, where scanners of images find it.
+//! Uses cargo-auditable to embed the list of dependencies in each binary, where image scanners find
+//! it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,7 +19,7 @@ const VERSION: &str = "0.7.7";
 pub(super) struct ListedCrate {
     pub(super) name: String,
     pub(super) version: String,
-    /// `crates.io`, or `local` for our own.
+    /// Where the crate comes from: `crates.io`, or `local` for a crate of this workspace.
     pub(super) source: String,
     /// `build` for a crate that only runs while compiling.
     pub(super) kind: Option<String>,
@@ -30,7 +31,7 @@ pub(super) struct ListedCrate {
     pub(super) root: bool,
 }
 
-/// The program, compiled into the cache on first use.
+/// Returns the path of cargo-auditable, which is compiled into the cache on first use.
 pub(super) fn install(stage: &Stage) -> Result<PathBuf> {
     let root = workspace::cache().join(format!("tools/{PROGRAM}-{VERSION}"));
     let program = root.join("bin").join(PROGRAM);
@@ -49,8 +50,9 @@ pub(super) fn install(stage: &Stage) -> Result<PathBuf> {
 /// Makes `cargo` do what `cargo auditable` does, with a copy of `program` below `place`.
 ///
 /// `cargo auditable` registers itself as the compiler wrapper by its full path, and cargo hashes
-/// that path into every symbol. So two users would get different binaries. This function registers
-/// a bare name on the search path, which is the same for every user.
+/// that path into every symbol. So two users would get different binaries. This function instead
+/// registers only the program's name, which is the same for every user, and adds its directory to
+/// `PATH`.
 pub(super) fn wrap(cargo: &mut Command, program: &Path, place: &Path) -> Result<()> {
     let directory = place.join("bin");
     fs::create_dir_all(&directory)?;

@@ -13,11 +13,11 @@ use crate::image::{self, BuildDirectories};
 use crate::process;
 use crate::stage::{Stage, Stages, say};
 
-/// The directories of the two builds. They differ in length and depth, so a path that leaks into a
-/// binary also shifts all bytes after it.
+/// The directories of the two builds whose results are compared. They differ in length and depth on
+/// purpose. If a path leaks into a binary, all bytes after it then shift too.
 const PLACES: [&str; 2] = ["first", "second/with-a-longer-path"];
 
-/// The sources and binaries of a release.
+/// Describes a release build: which repository to build, which binaries, and where.
 pub(super) struct ReleaseRecipe {
     /// The prefix of the release's file names.
     pub(super) name: &'static str,
@@ -89,8 +89,8 @@ impl ReleaseRecipe {
             cargo_home: place.join("cargo"),
         };
         fs::create_dir_all(&directories.source)?;
-        // Reuse the downloaded crates through a symbolic link, so that their path differs, as it
-        // would on another machine.
+        // Reach the downloaded crates through a symbolic link. This avoids a second download, and
+        // still gives each build a different path to the crates, as on another machine.
         let downloads = BuildDirectories::of_checkout().cargo_home;
         std::os::unix::fs::symlink(downloads, &directories.cargo_home)?;
         let sources = place.join("source.tar");
@@ -139,8 +139,9 @@ impl ReleaseRecipe {
     }
 }
 
-/// If the component `rust-src` is installed, panic messages refer to the standard library by its
-/// local path. This flag remaps that to the path that they have without the component.
+/// Returns a rustc flag that keeps the local path of the standard library out of the binaries. If
+/// the rustup component `rust-src` is installed, panic messages contain that path. The flag maps it
+/// to the path that rustc uses without the component.
 fn standard_library_path() -> Result<String> {
     let sysroot = image::rustc(&["--print", "sysroot"])?;
     let version = image::rustc(&["--version", "--verbose"])?;

@@ -1,4 +1,5 @@
-//! The list of a release's files, as `sha256sum` writes it. One signature on it covers them all.
+//! Writes and verifies the checksums of a release's files, in the format of `sha256sum`. A
+//! signature on the checksum file therefore covers all files.
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +11,7 @@ use crate::image::sha256_digits;
 
 pub(super) const FILE: &str = "SHA256SUMS";
 
-/// Lists `files`, which are in `directory`.
+/// Writes the checksum file for `files`, which are in `directory`.
 pub(super) fn write(directory: &Path, files: &[String]) -> Result<()> {
     let mut lines = Vec::new();
     for name in files {

@@ -1,4 +1,5 @@
-//! `cargo xtask release`: each step of the release workflow. In reading order:
+//! `cargo xtask release`: implements each step of the release workflow. The modules, in reading
+//! order:
 //!
 //! - `build`: one architecture's image from the commit, once or twice
 //! - `auditable`: the list of crates inside each binary

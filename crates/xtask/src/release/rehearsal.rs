@@ -1,4 +1,5 @@
-//! A dry run of every release step that needs no registry, with a program that compiles in seconds.
+//! Tests every release step that needs no registry, by releasing a tiny program that compiles in
+//! seconds.
 
 use std::fs;
 use std::path::Path;
@@ -54,7 +55,8 @@ pub(crate) fn rehearse(stages: &mut Stages) -> Result<()> {
     })
 }
 
-/// Commits a package with `program` to a new repository.
+/// Creates a git repository with one package whose `main.rs` is `program`. Returns the recipe that
+/// builds a release from it.
 fn recipe(scratch: &Path, program: &str) -> Result<ReleaseRecipe> {
     let repository = scratch.join("repository");
     empty_directory(&repository)?;

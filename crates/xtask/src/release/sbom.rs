@@ -1,5 +1,5 @@
-//! The image's software bill of materials (SBOM), as `CycloneDX` 1.6. It contains no timestamp, so
-//! it is reproducible.
+//! Generates the image's software bill of materials (SBOM), as `CycloneDX` 1.6. The SBOM contains
+//! no timestamp, so it is reproducible.
 //!
 //! A scanner of the finished image cannot see the C library and the standard library, because the
 //! binaries are static. Only the build knows their versions.
@@ -16,20 +16,22 @@ use super::auditable::{self, ListedCrate};
 use super::{NAME, VERSION};
 use crate::{image, process};
 
-/// The reference of the image itself within the document.
+/// The ID (`bom-ref`) by which the SBOM refers to the image itself.
 const IMAGE: &str = "image";
 
-/// A text for each crate, by the crate's package URL.
+/// Maps a crate's package URL to a property of the crate, such as its licence or its checksum.
 type ByCrate = BTreeMap<String, String>;
 
-/// Components and what each depends on, by their references.
+/// The SBOM's components, and the dependencies of each. Both maps are keyed by the component's ID
+/// (`bom-ref`).
 #[derive(Default)]
 struct Inventory {
     components: BTreeMap<String, Value>,
     dependencies: BTreeMap<String, BTreeSet<String>>,
 }
 
-/// The document for the image `digest`, which has `binaries` built from the workspace `source`.
+/// Returns the SBOM of the image with `digest`. The image contains `binaries`, which were built
+/// from the workspace in `source`.
 pub(super) fn describe(source: &Path, binaries: &[PathBuf], digest: &str) -> Result<Value> {
     let licences = licences(source)?;
     let checksums = checksums(&fs::read_to_string(source.join("Cargo.lock"))?);
@@ -139,7 +141,8 @@ impl Inventory {
     }
 }
 
-/// A UUID of version 8, which may be derived from content.
+/// Derives the SBOM's serial number from the hex digits of the image's digest. The result is a UUID
+/// of version 8, which allows custom content.
 fn serial_number(digits: &str) -> String {
     let part = |start: usize, length: usize| &digits[start..start + length];
     format!(
@@ -174,7 +177,8 @@ fn licences(source: &Path) -> Result<ByCrate> {
     let packages = metadata["packages"].as_array().into_iter().flatten();
     let licences = packages.filter_map(|package| {
         let url = crate_url(package["name"].as_str()?, package["version"].as_str()?);
-        // Old crates write `MIT/Apache-2.0`, which is not a valid SPDX expression.
+        // Replace the slash with `OR`, because old crates write `MIT/Apache-2.0`, which is not a
+        // valid SPDX expression.
         let choices: Vec<_> = package["license"]
             .as_str()?
             .split('/')
@@ -185,7 +189,8 @@ fn licences(source: &Path) -> Result<ByCrate> {
     Ok(licences.collect())
 }
 
-/// The digests of the downloaded crates, which only Cargo.lock has.
+/// Reads the checksums of the downloaded crates from the text of Cargo.lock, the only place that
+/// has them.
 fn checksums(lock: &str) -> ByCrate {
     let checksums = lock.split("[[package]]").filter_map(|package| {
         let field = |name: &str| {
@@ -212,14 +217,15 @@ fn standard_library() -> Result<Value> {
     }))
 }
 
-/// The package of a static library that the C compiler adds to each binary.
+/// Returns the SBOM component for the Debian package of the static library `name`, which the C
+/// compiler links into each binary.
 fn c_library(name: &str) -> Result<Value> {
     let file = process::read(Command::new("cc").arg(format!("-print-file-name={name}")))?;
     debian_package(&fs::canonicalize(file.trim())?, "library")
 }
 
-/// The component for libgcc. A GCC that is newer than the distribution's belongs to no package, so
-/// its library is then identified by version alone.
+/// Returns the SBOM component for libgcc. If GCC is newer than the distribution's own, libgcc
+/// belongs to no Debian package, and is identified by its version alone.
 fn gcc_library() -> Result<Value> {
     c_library("libgcc.a").or_else(|_| {
         let said = process::read(Command::new("cc").arg("-dumpfullversion"))?;
@@ -232,7 +238,7 @@ fn gcc_library() -> Result<Value> {
     })
 }
 
-/// The installed package that has `file`.
+/// Returns the SBOM component for the installed Debian package that owns `file`.
 fn debian_package(file: &Path, kind: &str) -> Result<Value> {
     let owner =
         process::read(Command::new("dpkg-query").arg("--search").arg(file)).with_context(|| {

@@ -1,4 +1,5 @@
-//! Signatures by cosign: with a key and offline, or with a workflow's identity and Sigstore's public log.
+//! Signs and verifies releases with cosign. Signing uses either a private key, offline, or the
+//! identity of a GitHub workflow and Sigstore's public log.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,12 +13,13 @@ use crate::stage::Stage;
 
 /// The detached signature of the checksums.
 const SIGNATURE: &str = "SHA256SUMS.sigstore.json";
-/// The workflow that signs; its path is part of its identity.
+/// The GitHub workflow that signs releases. Its path is part of the identity in a keyless
+/// signature.
 const WORKFLOW: &str = ".github/workflows/release.yaml";
 const PASSWORD: &str = "COSIGN_PASSWORD";
 const ISSUER: &str = "https://token.actions.githubusercontent.com";
 
-/// How to sign.
+/// How a release is signed: with a private key, or with the identity of a GitHub workflow.
 #[derive(clap::Args)]
 #[group(required = true, multiple = false)]
 pub(super) struct SigningKey {
@@ -30,14 +32,14 @@ pub(super) struct SigningKey {
     pub(super) keyless: bool,
 }
 
-/// The signer that a release must have.
+/// Who must have signed a release for its verification to succeed.
 #[derive(clap::Args)]
 #[group(required = true, multiple = false)]
 pub(super) struct ExpectedSigner {
     /// The public key of the signer.
     #[arg(long, value_name = "PATH")]
     pub(super) key: Option<PathBuf>,
-    /// The GitHub repository with the release workflow that signed.
+    /// The GitHub repository whose release workflow signed the files.
     #[arg(long, value_name = "OWNER/NAME")]
     pub(super) github: Option<String>,
 }
@@ -85,8 +87,8 @@ impl ExpectedSigner {
             .args(["verify-blob", "--bundle"])
             .arg(directory.join(SIGNATURE));
         if let Some(key) = &self.key {
-            // We do not upload key-based signatures to the public transparency log, so there is no
-            // entry to check.
+            // Skip the check of the public transparency log, because we do not upload key-based
+            // signatures there.
             cosign.args(["--insecure-ignore-tlog", "--key"]).arg(key);
         }
         if let Some(repository) = &self.github {
@@ -105,7 +107,7 @@ impl ExpectedSigner {
     }
 }
 
-/// The pinned cosign.
+/// Returns a command that runs the pinned version of cosign, which is downloaded if necessary.
 pub(super) fn cosign(stage: &Stage) -> Result<Command> {
     let mut cosign = Command::new(COSIGN.fetch(stage)?.join("cosign"));
     // Always set the variable. Otherwise cosign prompts for the password, and it has no terminal

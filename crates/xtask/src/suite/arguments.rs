@@ -1,4 +1,4 @@
-//! The command line of `cargo xtask test`, and what it selects.
+//! Defines the command line of `cargo xtask test`, and works out which tests it selects.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -10,39 +10,41 @@ use super::jobs::{self, Job, TABLE};
 use crate::cluster::{ClusterOptions, KubernetesRelease};
 use crate::{process, workspace};
 
-/// Parts of the test run.
+/// The groups of tests and checks that can be selected on the command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Part {
-    /// Formatting, clippy, tidy, the book, cargo-deny.
+    /// Checks the formatting, and runs clippy, `cargo xtask tidy`, the manual's build and
+    /// cargo-deny.
     Lint,
     /// The tests that need no cluster: unit, property, scenario, simulation.
     Unit,
-    /// The charts, rendered.
+    /// Lints and renders the Helm charts.
     Chart,
     /// The commands in the README and the introductory guides, exactly as they are written there,
     /// and the local demo.
     Guides,
-    /// Rings on a real cluster; includes `api` and `demo`. Without `--long` or a filter, only the jobs of CI.
+    /// Tests rings on a real cluster; includes `api` and `demo`. Without `--long` or a filter, runs
+    /// only the tests that CI runs.
     E2e,
-    /// The CRDs, against a real API server.
+    /// Tests the CRDs against a real API server.
     Api,
-    /// The demo, with its faults.
+    /// Runs the demo on a cluster, with its faults.
     Demo,
-    /// `cargo xtask simulate`, for eight minutes.
+    /// Runs `cargo xtask simulate` for eight minutes.
     Simulate,
-    /// Third-party object storage on loopback.
+    /// Runs the tests against third-party object storage servers on this machine.
     Services,
-    /// checkov on the chart and the manifests.
+    /// Runs the security scanner checkov on the chart and the manifests.
     Hardening,
-    /// The workflows, and a release of a tiny program.
+    /// Checks the GitHub workflows, and tests the release steps with a tiny program.
     Release,
-    /// `cargo package`, which compiles each crate from its packaged archive.
+    /// Runs `cargo package`, which compiles each crate from its packaged archive.
     Package,
-    /// `cargo install --git` of the last commit, and then the guides that need no Kubernetes, with
-    /// the installed programs.
+    /// Installs the last commit with `cargo install --git`. Then uses the installed programs to run
+    /// the guides that need no Kubernetes.
     Install,
-    /// The image's programs, cross-compiled for arm64 and emulated: the local demo, and a ring that
-    /// mixes arm64 and x86-64 nodes.
+    /// Cross-compiles the image's programs for arm64. Then runs the local demo, and a ring that
+    /// mixes arm64 and x86-64 nodes, under emulation.
     Arm64,
 }
 
@@ -60,11 +62,12 @@ pub(crate) struct Arguments {
     /// Runs only the tests with this text in their name; `faults::` selects a module.
     #[arg(long, value_name = "NAME")]
     pub(super) filter: Option<String>,
-    /// Runs the release check, with more rounds, further stores and new seeds. Without parts or a filter,
-    /// runs all its shards one after the other.
+    /// Runs the release check: the long test suite, with more rounds, more stores and new seeds.
+    /// Without parts or a filter, runs all its shards (the groups of jobs in tests/jobs.txt) one
+    /// after the other.
     #[arg(long)]
     pub(super) long: bool,
-    /// Runs only this shard of the release check.
+    /// Runs only this shard (group of jobs in tests/jobs.txt) of the release check.
     #[arg(long, value_name = "NUMBER", requires = "long", conflicts_with_all = ["parts", "filter", "from"])]
     pub(super) shard: Option<u8>,
     /// Runs the jobs of the release check that cover the changes of these commits, such as `main..HEAD`.
@@ -73,7 +76,8 @@ pub(crate) struct Arguments {
     /// Lists the selected jobs with their estimated minutes, without running them.
     #[arg(long)]
     pub(super) list: bool,
-    /// Uses this first seed, to repeat a long run that has printed it.
+    /// Starts the random seeds at this number, to repeat an earlier `--long` run, which prints its
+    /// first seed.
     #[arg(long)]
     pub(super) seed: Option<u64>,
     /// Runs each selected cluster test this many times, to find a rare failure.
@@ -89,14 +93,15 @@ pub(crate) struct Arguments {
     /// created.
     #[arg(long, value_name = "COMMIT")]
     pub(super) from: Option<String>,
-    /// Whether checks may be skipped when a cluster or a linter is unavailable. A part that is
-    /// named on the command line must always run, so CI misses nothing.
+    /// Whether checks may be skipped when a cluster or a linter is unavailable. This is false if
+    /// parts are named on the command line, so CI never skips a check.
     #[arg(skip)]
     pub(super) may_leave_out: bool,
     /// Skips everything that needs a cluster, because this machine cannot run one.
     #[arg(skip)]
     pub(super) lacks_cluster: bool,
-    /// The jobs of this run. Outside a shard, these are only cluster jobs.
+    /// The jobs from `tests/jobs.txt` that this run executes. Unless the run is a shard of the
+    /// release check, the list has only jobs that need a cluster.
     #[arg(skip)]
     pub(super) jobs: Vec<Job>,
     #[arg(skip)]
@@ -134,8 +139,8 @@ impl Arguments {
         self.wants_cluster_guides() || self.wants(Part::Demo) || self.wants_cluster_tests()
     }
 
-    /// Whether this run is a shard. Then the jobs in `tests/jobs.txt` decide what runs, instead of
-    /// parts or a filter.
+    /// Whether this run is one shard (group of jobs) of the release check. In that case,
+    /// `tests/jobs.txt` decides what runs, instead of the command line's parts or filter.
     pub(super) fn is_shard(&self) -> bool {
         self.shard.is_some()
     }
@@ -154,12 +159,14 @@ impl Arguments {
         if run.long {
             run.seed.get_or_insert_with(new_seed);
         }
-        // Use either CI's jobs or the shards' jobs. The shards alone cover every cluster test.
+        // Keep either the jobs of CI or those of the release check's shards. Both are never needed,
+        // because the shards alone cover every cluster test.
         let is_ci = !run.long && self.filter.is_none() && self.from.is_none();
         jobs.retain(|job| job.shard.number.is_none() == is_ci);
         if !run.long || !self.parts.is_empty() || self.filter.is_some() {
-            // If the commit is not one of the releases in the table, run the upgrade tests of the
-            // oldest release, which need no later feature.
+            // Select the upgrade tests for the commit in `--from`. If `tests/jobs.txt` does not
+            // list that commit as a release, take the tests of the oldest release, because they
+            // need no later feature.
             let upgrade = self.from.as_deref().and_then(|from| {
                 let mut releases = jobs.iter().filter_map(|it| it.shard.from);
                 let own = releases.clone().find(|it| from.starts_with(it));
@@ -225,8 +232,8 @@ fn changed_paths(range: &str) -> Result<String> {
         .with_context(|| format!("`{range}` must name commits, as in `main..HEAD`"))
 }
 
-/// Returns the Unix time in seconds as a seed. Tests count up from it, so runs that are hours apart
-/// share no seed.
+/// Returns the Unix time in seconds as the first random seed. Tests count upwards from this seed,
+/// so runs that are hours apart share no seed.
 pub(crate) fn new_seed() -> u64 {
     let now = SystemTime::UNIX_EPOCH.elapsed();
     now.unwrap_or_default().as_secs()

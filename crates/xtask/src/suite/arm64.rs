@@ -22,9 +22,10 @@ const PROGRAMS: [(&str, &str); 4] = [
     ("dynomite-local", "dynomite-local"),
 ];
 
-/// The wrapper script for an arm64 program. Our programs start each other, so the emulator must be
-/// registered with the kernel (`binfmt_misc`). From Linux 6.7 on, a user namespace can have its own
-/// registrations, which leaves the machine unchanged.
+/// A wrapper script that runs an arm64 program under emulation. Our programs start each other, so
+/// the emulator must be registered with the kernel (`binfmt_misc`). The script registers it in a
+/// new user namespace, so that the rest of the machine is unaffected. This needs Linux 6.7 or
+/// later.
 const SCRIPT: &str = r#"#!/bin/sh
 exec unshare --user --map-root-user --mount sh -ec '
 cd /proc/sys/fs
@@ -34,7 +35,8 @@ cd "$OLDPWD"
 exec "$0" "$@"' 'PROGRAM' "$@"
 "#;
 
-/// Returns a directory with a script for each program, which runs it on this machine.
+/// Cross-compiles the programs for arm64. Returns a directory with a wrapper script for each
+/// program, which runs the program under emulation.
 pub(super) fn build(stage: &Stage) -> Result<PathBuf> {
     let needs = [
         need(

@@ -1,4 +1,4 @@
-//! The charts, checked by helm without a cluster.
+//! Lints and renders the Helm charts, without a cluster.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -8,13 +8,14 @@ use anyhow::{Context, Result, ensure};
 use crate::stage::Stage;
 use crate::{crds, manifests, process, workspace};
 
-/// The directory of value files with which a chart is rendered, besides its defaults.
+/// A chart's subdirectory with Helm values files. The chart is rendered once with each file, and
+/// once with its defaults.
 const CASES: &str = "ci";
-/// The maximum name length that is valid for every kind of object. Helm does not check it.
+/// The longest name that every kind of Kubernetes object accepts. Helm does not check this limit.
 const NAME_MAX: usize = 63;
 
-/// Pairs of a line that identifies an object, and a text that the object must contain to work on
-/// other platforms.
+/// Settings that rendered objects need in order to work on other Kubernetes platforms. Each pair
+/// has a line that identifies an object, and a text that this object must contain.
 const PLATFORMS: [(&str, &str); 4] = [
     ("kind: ServiceMonitor", "honorLabels: true"),
     ("kind: PodMonitor", "honorLabels: true"),
@@ -86,7 +87,8 @@ fn check_platforms(document: &str) -> Result<()> {
             "the object with `{mark}` lacks `{text}`"
         );
     }
-    // Helm does not notice a repeated key, and the second list would replace the first.
+    // Reject a second `labels` key, because Helm does not notice it, and the second set of labels
+    // would replace the first.
     ensure!(
         count("  labels:") <= 1,
         "{:?} has two lists of labels",

@@ -1,4 +1,5 @@
-//! checkov on the rendered chart and the manifests. A failed check needs a reason in the docs.
+//! Runs the security scanner checkov on the rendered chart and the manifests. A check may fail only
+//! if the manual justifies the failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -14,11 +15,11 @@ use crate::{cluster, filesystem, process, workspace};
 const VERSION: &str = "3.4.20";
 /// The page that has a table row, with a justification, for each check that is allowed to fail.
 const PAGE: &str = "docs/reference/hardening.md";
-/// The chart's value files that are checked besides its defaults.
+/// The names of the Helm values files with which the chart is checked, in addition to its defaults.
 const VALUES: [&str; 2] = ["everything", "namespaced"];
 
-/// Fails if a check fails that the page does not justify, or if the page justifies a check that
-/// passes.
+/// Runs checkov. Fails if a failed check has no justification in `PAGE`, or if `PAGE` justifies a
+/// check that passes.
 pub(crate) fn check(stages: &mut Stages) -> Result<()> {
     let helm = cluster::helm(stages)?;
     stages.run("checkov", |stage| {
@@ -56,8 +57,8 @@ fn render(helm: &Path, directory: &Path) -> Result<()> {
     process::read(Command::new("cp").arg("-R").arg(deploy).arg(directory))?;
     let chart = workspace::root().join("charts/dynomite-operator");
     for values in VALUES.map(Some).into_iter().chain([None]) {
-        // checkov relates objects across files. So each rendering gets its own namespace, or one
-        // rendering's policy would cover another rendering's pod.
+        // Render each values file into its own namespace, because checkov relates objects across
+        // files. Otherwise a policy from one rendering would count for a pod from another.
         let name = values.unwrap_or("defaults");
         let mut template = Command::new(helm);
         template
@@ -91,7 +92,8 @@ fn install(stage: &Stage) -> Result<PathBuf> {
     Ok(python)
 }
 
-/// The differences between the failed checks and the page's rows like ``| `CKV_K8S_11` | ...``.
+/// Compares checkov's failed checks with those that the manual's `page` justifies, and returns a
+/// message for each mismatch. The page has table rows like ``| `CKV_K8S_11` | ...``.
 fn compare(report: &Value, page: &str) -> Vec<String> {
     let explained: BTreeSet<&str> = page
         .lines()

@@ -141,7 +141,7 @@ impl Run<'_> {
         self.count(name, begun, result);
     }
 
-    /// Runs the tests of a job in one process.
+    /// Runs the tests of one job from `tests/jobs.txt`, all in one process.
     fn job(
         &mut self,
         job: &Job,
@@ -185,9 +185,9 @@ impl Run<'_> {
     }
 }
 
-/// Saves the objects and logs of a job's namespaces before its next test changes them. The failed
-/// test may already have deleted its namespace, but Kubernetes waits five seconds before it empties
-/// a namespace.
+/// Saves the objects and logs of a job's namespaces after a test has failed, before the next test
+/// changes them. This works even if the failed test has just deleted its namespace, because
+/// Kubernetes waits five seconds before it empties a namespace.
 fn keep_own_evidence(cluster: &RunningCluster, selector: &str, test: &str) -> Result<()> {
     let get = [
         "get",
@@ -200,7 +200,8 @@ fn keep_own_evidence(cluster: &RunningCluster, selector: &str, test: &str) -> Re
     keep_evidence(cluster, &namespaces, &test.replace("::", "."))
 }
 
-/// Saves the rings, and the objects, Events and logs of the namespaces that an option selects.
+/// Saves all rings, backups and restores for debugging. Also saves the objects, Events and logs of
+/// the namespaces that the kubectl option in `namespaces` selects.
 fn keep_evidence(cluster: &RunningCluster, namespaces: &str, label: &str) -> Result<()> {
     let directory = workspace::target().join(format!("failed-{label}"));
     filesystem::empty_directory(&directory)?;

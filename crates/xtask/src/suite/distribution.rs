@@ -1,4 +1,5 @@
-//! Builds our crates as users get them: from their archives, and from the repository.
+//! Tests that our crates build in the ways that users get them: from their `cargo package`
+//! archives, and with `cargo install --git`.
 //!
 //! Cargo assumes that such a crate is unchanged as long as its version is. So each build first
 //! removes our own crates from cargo's caches, and keeps only the dependencies.
@@ -19,11 +20,11 @@ pub(super) fn package(stage: &Stage) -> Result<()> {
     remove_unpacked_archives()?;
     let mut cargo = process::cargo();
     cargo.args(["package", "--workspace", "--allow-dirty"]);
-    // `dynomite-bench` depends on crates that are never published.
+    // Exclude `dynomite-bench`, because it depends on crates that are never published.
     cargo.args(["--exclude", "dynomite-bench"]);
     cargo.env("CARGO_TARGET_DIR", target);
-    // A packaged crate does not have the workspace's profiles, and with Cargo's defaults the build
-    // would write 13 GiB.
+    // Turn off debug information and incremental compilation. A packaged crate does not inherit the
+    // workspace's profiles, and with Cargo's defaults the build would write 13 GiB.
     cargo.env("CARGO_PROFILE_DEV_DEBUG", "false");
     cargo.env("CARGO_INCREMENTAL", "0");
     process::run(&mut cargo, stage).map(drop)
@@ -52,9 +53,9 @@ fn clean(target: &Path, profile: &str) -> Result<()> {
     process::read(cargo.env("CARGO_TARGET_DIR", target)).map(drop)
 }
 
-/// Removes the copies of our archives that cargo unpacked in an earlier run. They come from a
-/// temporary local registry, whose folder name starts with a dash because the registry has no host
-/// name.
+/// Removes the copies of our crates that `cargo package` unpacked into cargo's home in an earlier
+/// run. The copies belong to a temporary local registry. That registry has no host name, so its
+/// folder name starts with a dash.
 fn remove_unpacked_archives() -> Result<()> {
     let home = BuildDirectories::of_checkout().cargo_home;
     let ours = concat!("dynomite-protocol-", env!("CARGO_PKG_VERSION"));

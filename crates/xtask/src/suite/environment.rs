@@ -1,4 +1,5 @@
-//! The environment variables by which tests and a child `xtask` find cluster, images and tools.
+//! Builds the environment variables that tell tests and a child `xtask` process where the cluster,
+//! the images and the tools are.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -75,14 +76,16 @@ pub(super) fn environment(
     Ok(environment)
 }
 
-/// Prometheus' own tool, which lints metrics and tests alerts.
+/// Fetches promtool, with which tests lint Prometheus metrics and check alerts, and returns its
+/// path.
 pub(super) fn promtool(stages: &mut Stages) -> Result<PathBuf> {
     stages.run("promtool", |stage| {
         image::debian_program("prometheus", "promtool", stage)
     })
 }
 
-/// Fetches the tools that only the shards of the release check need, and CI's jobs do not.
+/// Fetches the tools that the release check (`--long`) needs and CI does not. Returns the
+/// environment variables with their paths.
 fn further_tools(stages: &mut Stages) -> Result<Variables> {
     let helm_3 = workshop::prebuilt::HELM_3.ensure(stages)?.join("helm");
     let promtool = promtool(stages)?;
@@ -99,8 +102,8 @@ fn further_tools(stages: &mut Stages) -> Result<Variables> {
     ])
 }
 
-/// Empties the marker file in which tests record that the operator is installed with the usual Helm
-/// values, so that the next test reinstalls the operator. Returns the file's path.
+/// Makes the next test reinstall the operator, by emptying a marker file. Tests record in that file
+/// that the operator is already installed with the usual Helm values. Returns the file's path.
 pub(super) fn forget_operator(options: &cluster::ClusterOptions) -> Result<PathBuf> {
     let mark = workspace::target().join(format!("operator-of-{}", options.name()));
     std::fs::write(&mark, "")?;

@@ -1,12 +1,14 @@
-//! Reports a failed test program with the causes first, because the output can contain hundreds of
-//! lines that describe a ring.
+//! Formats the report of a failed test binary. The report starts with the error messages, because
+//! the full output can contain hundreds of lines that describe a ring.
 
-/// Each line of a cause is truncated to this many characters, because it may quote a whole status.
+/// Each line of an error message is truncated to this many characters, because it may quote a
+/// ring's whole status.
 const LINE_CHARS: usize = 600;
-/// The heading between the causes and the program's output in a report.
+/// The heading in a report that separates the error messages from the test binary's output.
 const OUTPUT_HEADING: &str = "\nThe end of its output:\n";
 
-/// The causes in a test program's `output`, then the `tail` of that output.
+/// Builds a report from the error messages found in a test binary's `output`, followed by the
+/// `tail` of that output.
 pub(super) fn report(program: &str, output: &str, tail: &str) -> String {
     format!(
         "{program}:\n{}{OUTPUT_HEADING}{tail}",
@@ -14,14 +16,15 @@ pub(super) fn report(program: &str, output: &str, tail: &str) -> String {
     )
 }
 
-/// A report without the output that follows its causes.
+/// Shortens a report to its error messages, without the test binary's output.
 pub(super) fn summary(report: &str) -> &str {
     report
         .split_once(OUTPUT_HEADING)
         .map_or(report, |(causes, _)| causes)
 }
 
-/// For each failed test: its name, its error or panic, and the first line of each cause.
+/// Extracts from `output` each failed test's name, its error or panic, and the first line of each
+/// cause in the error chain.
 fn causes(output: &str) -> Vec<String> {
     let mut causes = Vec::new();
     let mut previous = "";
@@ -37,7 +40,7 @@ fn causes(output: &str) -> Vec<String> {
     causes
 }
 
-/// anyhow numbers the causes of an error that has several: `    1: timed out`.
+/// Whether `line` is a numbered cause in an anyhow error chain, such as `    1: timed out`.
 fn is_numbered_cause(line: &str) -> bool {
     let number = line.strip_prefix("    ").and_then(|it| it.split_once(": "));
     number.is_some_and(|(number, _)| number.parse::<u8>().is_ok())

@@ -18,11 +18,12 @@ const KUBERNETES_PAGES: [&str; 2] = ["README.md", "docs/guides/first-ring.md"];
 pub(super) const PLAIN_PAGES: [&str; 2] =
     ["docs/guides/local-ring.md", "docs/guides/plain-machines.md"];
 
-/// The timeout for one page. Without it, the page's wait loops would run for ever if a ring fails.
+/// The timeout for running the commands of one page of the manual. Without it, a wait loop in those
+/// commands would run for ever if a ring fails.
 const PAGE_TIMEOUT: &str = "6m";
 
-/// Runs a page in its own PID namespace, so that the kernel kills the page's background jobs when
-/// it exits.
+/// The command prefix that runs a page's commands in their own PID namespace. The kernel then kills
+/// their background jobs when the script exits.
 const OWN_PROCESSES: [&str; 5] = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"];
 
 /// The pages that are run on a cluster: the README, and in a long run the first guide too.
@@ -53,7 +54,8 @@ pub(super) fn on_kubernetes(
     let (repository, tag) = image::OURS
         .rsplit_once(':')
         .context("the image has no tag")?;
-    // In the cluster's network, a forwarded port cannot collide with a port of this machine.
+    // Run in the cluster's network namespace, so that a forwarded port cannot collide with a port
+    // of this machine.
     let mut network = cluster.command("env")?;
     network
         .env("CHART", reader.home.join(chart))
@@ -81,8 +83,8 @@ pub(super) fn on_plain_machine(page: &str, programs: &Path, stages: &mut Stages)
     })
 }
 
-/// A command that runs its arguments in a new network namespace, where all ports are free. Most
-/// distributions let every user create one.
+/// Returns a command that runs its arguments in a new network namespace, where all ports are free.
+/// Most distributions let every user create such a namespace.
 fn own_network() -> Command {
     let mut network = Command::new("unshare");
     network.args(["--map-root-user", "--net", "sh", "-c"]);
@@ -91,7 +93,7 @@ fn own_network() -> Command {
     network
 }
 
-/// A simulated reader of one page, with a temporary home directory.
+/// Simulates a user who runs the commands of one page of the manual, in a temporary home directory.
 struct Reader {
     script: PageScript,
     home: PathBuf,
@@ -111,7 +113,7 @@ impl Reader {
         Ok(reader)
     }
 
-    /// Puts a program on the reader's search path.
+    /// Makes `program` available as `name` on the simulated user's `PATH`.
     fn give(&self, name: &str, program: &Path) -> Result<()> {
         symlink(program, self.home.join("bin").join(name))
             .with_context(|| format!("linking to {}", program.display()))

@@ -1,4 +1,5 @@
-//! The jobs of `tests/jobs.txt`: which tests run in CI or in which shard, and which paths they cover.
+//! Parses `tests/jobs.txt`, which divides the tests into jobs. A job runs either in CI or in a
+//! shard of the release check (the long test suite), and lists the source paths that it covers.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::ValueEnum as _;
@@ -7,11 +8,11 @@ use super::Part;
 use crate::{filesystem, workspace};
 
 pub(super) const TABLE: &str = "tests/jobs.txt";
-/// The test module that needs an API server with our CRDs, but no operator.
+/// The name prefix of the tests that need an API server with our CRDs, but no operator.
 const API: &str = "api::";
 
-/// One part of the release check: a group of jobs that run one after the other, with the same
-/// programs.
+/// One part of the release check (the long test suite). A shard is a group of jobs that run one
+/// after the other, with the same binaries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Shard {
     /// The shard's number, or `None` for the jobs of CI.
@@ -30,13 +31,14 @@ pub(super) struct Job {
     pub(super) part: Part,
     /// The job's duration on a slow machine with two CPUs.
     pub(super) minutes: u32,
-    /// The name prefixes of the job's tests. Only the parts `unit`, `api` and `e2e` have any.
+    /// The name prefixes that select the job's tests. The list is empty unless the job's `part` is
+    /// `unit`, `api` or `e2e`.
     pub(super) tests: Vec<&'static str>,
-    /// The name prefixes of earlier jobs. A test that matches one of them belongs to that earlier
-    /// job.
+    /// The test name prefixes of the jobs that come earlier in `tests/jobs.txt`. A test that
+    /// matches one of these prefixes belongs to the earlier job, and not to this job.
     taken: Vec<&'static str>,
     paths: Vec<&'static str>,
-    /// The operator's RBAC permissions that this job uses, and CI does not.
+    /// The operator's RBAC permissions that this job exercises and that CI's jobs leave unused.
     pub(super) rights: Vec<&'static str>,
 }
 
@@ -63,8 +65,8 @@ impl Job {
 }
 
 pub(super) fn all() -> Result<Vec<Job>> {
-    // The table is not part of this crate's package, so it is read at run time instead of being
-    // compiled in.
+    // Read `tests/jobs.txt` at run time instead of compiling it in, because it is not part of this
+    // crate's package.
     parse(filesystem::read_text(&workspace::root().join(TABLE))?.leak())
 }
 
@@ -125,7 +127,7 @@ fn parse_line(line: &'static str, shard: &mut Shard, jobs: &mut Vec<Job>) -> Res
     Ok(())
 }
 
-/// A line for each job, and one with the sum of their minutes.
+/// Formats a line for each job, and a last line with the jobs' total minutes.
 pub(super) fn list<'a>(jobs: impl Iterator<Item = &'a Job> + Clone) -> String {
     let line = |job: &Job| {
         let shard = job
@@ -139,8 +141,8 @@ pub(super) fn list<'a>(jobs: impl Iterator<Item = &'a Job> + Clone) -> String {
     format!("{lines}That is {minutes} minutes on a slow machine, once everything is compiled.")
 }
 
-/// Fails unless each of the `tests` of these parts belongs to a shard, and each name prefix in the
-/// table matches a test.
+/// Checks `tests/jobs.txt` against the existing `tests` of `parts`. Fails if a test belongs to no
+/// shard of the release check, or if a name prefix in the file selects no test.
 pub(super) fn check(jobs: &[Job], parts: &[Part], tests: &[String]) -> Result<()> {
     let jobs: Vec<_> = jobs.iter().filter(|it| parts.contains(&it.part)).collect();
     for test in tests {

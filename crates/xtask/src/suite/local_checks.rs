@@ -1,4 +1,5 @@
-//! The parts of a test run that need no cluster: lints, unit tests, charts, installation, a release.
+//! Runs the tests and checks that need no cluster, such as lints, unit tests, and the checks of the
+//! charts, of installation and of the release steps.
 
 use std::env;
 use std::os::unix::fs::MetadataExt as _;
@@ -19,13 +20,14 @@ use crate::{
     book, cluster, demo, downloads, process, release, simulate, storage_services, tidy, workspace,
 };
 
-/// The test programs and modules that a long run repeats with three more stores: the newest and the
-/// oldest Redis, and the newest Valkey.
+/// The test binaries and modules that a `--long` run repeats with three more stores: the newest
+/// Redis, the oldest Redis, and the newest Valkey.
 const WITH_EACH_STORE: [(&str, &str); 2] = [
     ("dynomite-sidecar dynomite_sidecar", "snapshot::tests::"),
     ("dynomite-recovery dynomite_recovery", "tests::"),
 ];
-/// Tests with one of these texts in their name choose their own stores, and so are not repeated.
+/// Tests with one of these texts in their name choose their own stores. So a `--long` run does not
+/// repeat them with each release of Redis and Valkey.
 const WITH_OWN_STORES: [&str; 5] = [
     "::large::",
     "::matrix::",
@@ -60,8 +62,8 @@ impl Run<'_> {
             let xfs = workshop::tools::need("mkfs.xfs", "xfsprogs", "makes a volume with XFS");
             stages.run("xfsprogs", |stage| workshop::tools::ensure(&[xfs], stage))?;
         }
-        // A variable that the caller has already set wins, for example to test a new release of a
-        // store.
+        // Keep any variable that the caller has already set, so that the caller can test a new
+        // release of a store, for example.
         let tools = tools.into_iter().filter(|it| env::var_os(it.0).is_none());
         self.inputs.tools = tools.map(|(name, path)| (name, path.into())).collect();
         self.inputs.stores = servers.releases;
@@ -93,7 +95,8 @@ impl Run<'_> {
         }
     }
 
-    /// Runs the unit tests of one level, one program after the other.
+    /// Runs the unit tests of one `Level` (such as pure tests, or tests with IO), one test binary
+    /// after the other.
     pub(super) fn unit(&mut self, level: Level) {
         if !self.wants(Part::Unit) {
             return;
@@ -157,8 +160,8 @@ impl Run<'_> {
             return;
         }
         let (tier, tools) = (self.arguments.tier(), self.inputs.tools.clone());
-        // These tests get no time for extra seeds here, because the part `simulate` runs them with
-        // new seeds.
+        // Give the simulation tests no time for extra random seeds here, because `cargo xtask test
+        // simulate` runs them with new seeds.
         let is_simulated =
             ["dynomite-sim ", "dynomite-order "].map(|it| program.name.starts_with(it));
         let seconds = is_simulated
@@ -176,8 +179,9 @@ impl Run<'_> {
         });
     }
 
-    /// Runs the checks of sources and charts one after the other. The checks that call cargo would
-    /// wait for its build lock anyway.
+    /// Runs the lints, the documentation examples and the chart checks, one after the other.
+    /// Running them in parallel would gain little, because cargo's build lock allows only one build
+    /// at a time.
     pub(super) fn static_checks(&mut self) {
         if self.wants(Part::Lint) {
             self.lint();
@@ -237,7 +241,8 @@ impl Run<'_> {
         }
     }
 
-    /// The parts that must first install large tools, or compile everything again.
+    /// Runs the selected checks that are slow, because they must first install large tools or
+    /// compile everything again.
     pub(super) fn slow_checks(&mut self) {
         if self.wants(Part::Services) {
             self.services();

@@ -1,4 +1,5 @@
-//! The linter for the scripts that stores run, unpacked from Debian's packages.
+//! Runs luacheck on the Lua scripts that the stores execute. The linter is unpacked from Debian's
+//! packages.
 
 use std::env::consts::ARCH;
 use std::process::Command;

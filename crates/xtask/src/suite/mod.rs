@@ -1,4 +1,5 @@
-//! `cargo xtask test`: builds what a cluster needs, and then runs the chosen parts in parallel.
+//! `cargo xtask test`: builds what a cluster needs, and then runs the selected tests and checks in
+//! parallel.
 //!
 //! - `arguments`, `jobs`: what runs
 //! - `test_programs`: builds and runs the test programs
@@ -58,7 +59,8 @@ pub(crate) struct Chaos {
     /// Selects the faults and their times; the same seed gives the same faults.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Gives the ring `order: Classical`. Clients then share no keys.
+    /// Tests a ring with leaderless replication (`order: Classical`). Each client then uses its own
+    /// keys.
     #[arg(long)]
     classical: bool,
     /// Runs with this `dynomite` binary as the engine.
@@ -68,9 +70,9 @@ pub(crate) struct Chaos {
     cluster: cluster::ClusterOptions,
 }
 
-/// The test that injects random faults into a ring.
+/// The name of the end-to-end test that injects random faults into a ring.
 const CHAOS: &str = "ring_survives_chaos";
-/// The same test for the classical mode, which has no leaders.
+/// The name of the same test for a ring with leaderless ("classical") replication.
 const CLASSICAL_CHAOS: &str = "classical_mode_survives_chaos";
 
 /// Injects random faults into a ring under a recorded load, then checks the data.
@@ -92,7 +94,7 @@ pub(crate) fn chaos(chaos: &Chaos) -> Result<()> {
     })
 }
 
-/// Runs a program of the end-to-end package on a cluster with the images of this checkout, and
+/// Builds the program `name`, runs it against a cluster that has the images of this checkout, and
 /// returns its output.
 pub(crate) fn program(
     options: &cluster::ClusterOptions,
@@ -122,7 +124,8 @@ pub(crate) fn program(
     printed
 }
 
-/// Runs the parts, and prints times and counts. Fails if any part failed.
+/// Runs the selected tests and checks, and prints their times and counts. Fails if any of them
+/// failed.
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let mut runs = arguments.runs()?;
     if runs.is_empty() {
@@ -194,8 +197,8 @@ fn check_for_cluster(arguments: &Arguments) -> Result<()> {
     Ok(())
 }
 
-/// A test run in progress. A part that fails does not stop the next, so that one run reports all
-/// failures.
+/// A test run in progress. A failure does not stop the remaining tests and checks, so that one run
+/// reports all failures.
 struct Run<'a> {
     arguments: &'a Arguments,
     stages: Stages,
@@ -208,7 +211,7 @@ struct Run<'a> {
 #[derive(Clone, Default)]
 struct Inputs {
     programs: Vec<Program>,
-    /// The releases of Redis and Valkey.
+    /// The paths of the Redis and Valkey servers, one for each release.
     stores: Vec<PathBuf>,
     /// The environment variables that give the unit tests the paths of stores and tools.
     tools: Variables,
@@ -234,19 +237,21 @@ impl<'a> Run<'a> {
         programs.filter(|it| it.level == level).cloned().collect()
     }
 
-    /// Runs one stage and records its failure for the summary.
+    /// Runs `work` as a named step with a progress display. Records a failure for the summary, and
+    /// then returns `None`.
     fn stage<T>(&mut self, name: &str, work: impl FnOnce(&Stage) -> Result<T>) -> Option<T> {
         let result = self.stages.run(name, work);
         self.note(name, result)
     }
 
-    /// Runs one stage that counts tests.
+    /// Runs `work` as a named step, and lets it add its passed and failed tests to the run's
+    /// totals.
     fn counted(&mut self, name: &str, work: impl FnOnce(&mut Tally, &Stage) -> Result<()>) {
         let result = self.stages.run(name, |stage| work(&mut self.tally, stage));
         self.note(name, result);
     }
 
-    /// Records the result of a test that is not part of a test program.
+    /// Counts the result of a test that xtask runs itself, such as a guide or the demo.
     fn count(&mut self, name: &str, begun: Instant, result: Result<()>) {
         self.tally.times.add_test(name.to_owned(), begun.elapsed());
         match self.note(name, result) {
@@ -259,8 +264,8 @@ impl<'a> Run<'a> {
         result
             .map_err(|error| {
                 let failure = format!("{name}: {error:#}");
-                // Print the failure now, because the rest may take long, and again at
-                // the end.
+                // Print the failure now, because the rest of the run may take long. It is printed
+                // again at the end.
                 say(&format!("\nFAILED {failure}\n"));
                 self.failures.push(failure);
             })
@@ -276,7 +281,8 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Runs work that the report of times shows as one row.
+    /// Runs `work` as one phase of the test run. Each phase gets one row in the final report of
+    /// times.
     fn phase<T>(&mut self, name: &'static str, work: impl FnOnce(&mut Self) -> T) -> T {
         let (begun, before) = (Instant::now(), self.stages.processor_time());
         let result = work(self);
@@ -287,17 +293,19 @@ impl<'a> Run<'a> {
         result
     }
 
-    /// Runs all parts. The cluster tests start first, because they mostly wait. Meanwhile, work
-    /// without timeouts uses the CPU time that they leave. The other tests with timeouts run after
-    /// the cluster tests.
+    /// Runs all selected tests and checks. The cluster tests start first, because they mostly wait.
+    /// Work that has no timeouts, such as lints and simulations, uses the idle CPU time meanwhile.
+    /// The local tests that have timeouts run only after the cluster tests.
     fn all(&mut self) {
         if self.phase("build for the cluster", Self::prepare).is_none() {
-            // After a compile error or without the stores, all later messages would be noise.
+            // Stop here, because after a compile error or a failed download all later messages
+            // would be noise.
             self.tally.failed += 1;
             return;
         }
-        // Create the low-priority cgroup only for cluster tests. Otherwise it would merely make
-        // this run yield the CPU to unrelated programs.
+        // Create the low-priority cgroup only if cluster tests run, because its purpose is to leave
+        // the CPU to them. Without cluster tests, it would only make this run yield to unrelated
+        // programs.
         let idle_group = self.wants(Part::E2e).then(cluster::IdleGroup::create);
         thread::scope(|scope| {
             let cluster = self.beside(scope, "tests on the cluster", Self::on_cluster);
@@ -349,7 +357,8 @@ impl<'a> Run<'a> {
         self.build_images()
     }
 
-    /// Checks the table of jobs against the tests of these parts.
+    /// Checks that `tests/jobs.txt` assigns every test of `parts` to a job, and has no name prefix
+    /// that selects no test.
     fn check_jobs(&mut self, parts: &[Part], is_of_them: fn(&&Program) -> bool) -> Option<()> {
         let programs = self.inputs.programs.iter().filter(is_of_them);
         let tests = programs.flat_map(|it| it.tests.iter().map(|test| it.full_name(test)));
@@ -396,8 +405,8 @@ impl<'a> Run<'a> {
     }
 }
 
-/// Builds all programs that the cluster tests and the guides need. This happens first, because
-/// later cargo is busy building the unit tests.
+/// Builds all programs that the cluster tests and the guides need. This build comes first, because
+/// the build of the unit tests holds cargo's lock afterwards.
 fn build_for_cluster(arguments: &Arguments, stage: &Stage) -> Result<Vec<Program>> {
     let has_tests = arguments.wants_cluster_tests();
     if !(arguments.needs_cluster() || arguments.wants(Part::Guides)) {

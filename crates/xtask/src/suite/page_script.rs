@@ -1,11 +1,13 @@
-//! The commands of a Markdown page as one shell script, and the output that the page promises.
+//! Turns the commands of a Markdown page into one shell script, and checks that the script prints
+//! what the page promises.
 //!
 //! Every `sh` block runs, unless the line `<!-- not run: REASON -->` precedes it. A line
 //! `<!-- prints: TEXT -->` after a block requires TEXT in that block's output.
 
 use anyhow::{Context as _, Result, ensure};
 
-/// Separates the outputs of two blocks.
+/// The text that the script prints before each code block, so that the output can be split by
+/// block.
 const MARKER: &str = "== the block in line ";
 
 pub(super) struct PageScript {
@@ -58,7 +60,8 @@ impl PageScript {
         format!("set -euo pipefail\n{at_exit}\n{}", blocks.concat())
     }
 
-    /// Checks the script's `output` against the page's promises.
+    /// Checks that each code block's part of `output` contains the texts from its `<!-- prints:
+    /// TEXT -->` lines.
     pub(super) fn check(&self, output: &str) -> Result<()> {
         let parts = output.split(MARKER).skip(1);
         let mut outputs = parts.filter_map(|part| Some(part.split_once('\n')?.1));

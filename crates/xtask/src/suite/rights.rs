@@ -17,7 +17,8 @@ pub(super) type Rights = BTreeSet<String>;
 
 const OPERATOR: &str = "system:serviceaccount:dynomite-system:";
 const PAGE: &str = "docs/reference/security.md";
-/// The header of the table that lists the permissions that an ordinary run may leave unused.
+/// The header of the table in `PAGE` that lists the RBAC permissions which a normal test run may
+/// leave unused.
 const EXCUSED: &str = "| permission | used only |";
 
 pub(super) fn used(audit_log: &Path) -> Result<Rights> {
@@ -32,7 +33,8 @@ fn used_by(event: &Value) -> Vec<String> {
     let (object, code) = (&event["objectRef"], &event["responseStatus"]["code"]);
     let parts = [&object["resource"], &object["subresource"]];
     let resource: Vec<&str> = parts.into_iter().filter_map(Value::as_str).collect();
-    // A server-side apply that creates an object needs both verbs.
+    // Count `create` as used whenever the status is 201, because a server-side apply that creates
+    // an object needs both `patch` and `create`.
     let verbs = event["verb"]
         .as_str()
         .into_iter()
@@ -42,7 +44,8 @@ fn used_by(event: &Value) -> Vec<String> {
         .collect()
 }
 
-/// The operator's permissions in a manifest. Each list of a rule must be on one line.
+/// Parses the operator's RBAC permissions from a Kubernetes manifest. Each `resources` and `verbs`
+/// list must be on one line.
 fn granted(manifest: &str) -> Rights {
     let (mut rights, mut resources) = (Rights::new(), Vec::new());
     // Skip the aggregated roles, which are for users and for controllers of ServiceBindings, not
@@ -66,7 +69,8 @@ fn granted(manifest: &str) -> Rights {
     rights
 }
 
-/// The permissions in the first column of the page's table.
+/// Parses the permissions that tests may leave unused from the first column of the table in the
+/// manual's `page`.
 fn excused(page: &str) -> Rights {
     let rows = page.lines().skip_while(|line| *line != EXCUSED);
     let cells = rows
@@ -76,8 +80,9 @@ fn excused(page: &str) -> Rights {
     rights.map(str::to_owned).collect()
 }
 
-/// Fails if the jobs in `ran` left a permission unused that they should have used. CI must use
-/// every granted permission, except those that the page explains or that a shard's job lists.
+/// Fails if the test jobs in `ran` left an RBAC permission unused that they should have used. CI
+/// must use every granted permission, with two exceptions: those that the manual explains, and
+/// those that `tests/jobs.txt` assigns to a job of the long test suite.
 pub(super) fn check(used: &Rights, ran: &[Job]) -> Result<()> {
     let of = |jobs: &[Job]| -> Rights {
         let rights = jobs.iter().flat_map(|job| &job.rights);

@@ -1,4 +1,4 @@
-//! Counts what test programs report.
+//! Adds up the passed and failed tests that the test binaries report.
 
 use std::fmt;
 

@@ -31,18 +31,18 @@ const PURE: [&str; 8] = [
     "fuzz",
 ];
 
-/// The environment that a test program needs.
+/// What the tests of a test binary need in order to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Level {
-    /// Nothing, so the tests may take any time.
+    /// The tests do no IO and have no timeouts, so they may run slowly.
     Pure,
-    /// Sockets, files or stores, with time limits.
+    /// The tests use sockets, files or stores, and have timeouts.
     Io,
-    /// Rings of real engines and stores on loopback, with time limits.
+    /// The tests run rings of real engines and stores on this machine, and have timeouts.
     Rings,
-    /// Third-party object storage.
+    /// The tests need third-party object storage servers.
     Services,
-    /// Kubernetes.
+    /// The tests need a Kubernetes cluster.
     Cluster,
 }
 
@@ -79,7 +79,8 @@ struct Profile {
     test: bool,
 }
 
-/// Builds the programs of the end-to-end package and finds one of them.
+/// Builds the program `name`, together with the load generator `dynomite-load`, and returns the
+/// program's path.
 pub(crate) fn build_program(name: &str, stage: &Stage) -> Result<PathBuf> {
     let said = process::run(
         process::build_programs(&[name, "dynomite-load"])
@@ -108,7 +109,8 @@ pub(super) fn build(cargo: &mut Command, stage: &Stage) -> Result<Vec<Program>> 
         .collect()
 }
 
-/// The test program that one line of cargo's messages is about.
+/// Parses one line of cargo's JSON output. Returns `None` unless the line announces a compiled test
+/// binary.
 fn program(line: &str) -> Option<Program> {
     let message: Message = serde_json::from_str(line).ok()?;
     let target = message.target?;
@@ -144,8 +146,8 @@ impl Program {
         Ok(self)
     }
 
-    /// The test's name in the table of jobs. It is prefixed with the package, except for cluster
-    /// tests.
+    /// The test's name as `tests/jobs.txt` writes it. The name is prefixed with the package, except
+    /// for cluster tests.
     pub(super) fn full_name(&self, test: &str) -> String {
         match self.name.split_once(' ') {
             Some((package, _)) if self.level != Level::Cluster => format!("{package}::{test}"),
@@ -163,16 +165,17 @@ impl Program {
         tally: &mut Tally,
         stage: &Stage,
     ) -> Result<()> {
-        // Without a name, the program would run all its tests.
+        // Refuse an empty list, because without test names the binary would run all its tests.
         ensure!(!tests.is_empty(), "no test was chosen");
         let mut command = Command::new(&self.executable);
         command
             .current_dir(&self.directory)
-            // The panic message says what failed, and a backtrace would push it out of the last
-            // lines, which are all that is shown.
+            // Turn backtraces off. Only the last lines of the output are shown, and a backtrace
+            // would push the panic message out of them.
             .env("RUST_BACKTRACE", "0")
             .env("CARGO_MANIFEST_DIR", &self.directory)
-            // The test harness reports the duration of each test only as an unstable feature.
+            // Allow unstable features, because `--report-time`, which prints each test's duration,
+            // is unstable.
             .env("RUSTC_BOOTSTRAP", "1")
             .args(["-Zunstable-options", "--report-time", "--exact"])
             .args(tests);

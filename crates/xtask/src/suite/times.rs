@@ -1,4 +1,4 @@
-//! Where the time of a run went: its phases and its slowest tests.
+//! Reports how long a test run took, by phase, and lists its slowest tests.
 
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
@@ -44,12 +44,12 @@ impl Times {
         self.tests.extend(other.tests);
     }
 
-    /// The tables for a run that began at `begun`. `machine` is the CPU time that the whole machine
-    /// has used since then.
+    /// Formats the tables of the slowest tests and of the phases, for a run that began at `begun`.
+    /// `machine` is the CPU time that the whole machine has used since then.
     pub(super) fn report(mut self, begun: Instant, machine: MachineTime) -> String {
         let mut text = String::from("The slowest tests:\n");
         self.tests.sort_by(|a, b| b.cmp(a));
-        // Writing to a string cannot fail.
+        // Ignore the results of the writes, because writing to a string cannot fail.
         for (took, name) in self.tests.iter().take(SLOWEST) {
             let _ = writeln!(text, "  {:>12}  {name}", seconds(*took));
         }
@@ -62,8 +62,8 @@ impl Times {
             let times = [phase.begun - begun, phase.took, phase.processor];
             row(phase.name, times.map(seconds));
         }
-        // A cluster's processes are not our children, so their CPU time shows only in the machine's
-        // total.
+        // Report the rest of the machine's CPU time in a row of its own. The processes of a
+        // Kubernetes cluster are not our children, so no phase includes their time.
         let used = machine.busy;
         let rest = used.saturating_sub(self.phases.iter().map(|it| it.processor).sum());
         let none = String::new;

@@ -1,11 +1,11 @@
-//! The CPU priority of a test program.
+//! Sets the CPU priority of a test binary or a build.
 
 use std::process::Command;
 
 use crate::cluster::IdleGroup;
 use crate::process;
 
-/// Whether work yields the CPU to the tests that have timeouts.
+/// The CPU priority of a process: whether it yields the CPU to the tests that have timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Urgency {
     Normal,
@@ -14,7 +14,8 @@ pub(super) enum Urgency {
 }
 
 impl Urgency {
-    /// Wraps the command in `nice` if it must yield, and puts it into the [`IdleGroup`] if that exists.
+    /// For `Idle`, wraps the command in `nice`, and moves it into the low-priority cgroup
+    /// [`IdleGroup`] if that exists. For `Normal`, returns the command unchanged.
     pub(super) fn command(self, command: Command) -> Command {
         if self == Self::Normal || process::find("nice").is_none() {
             return command;

@@ -1,4 +1,4 @@
-//! GitHub's workflows, checked without GitHub.
+//! Lints the GitHub Actions workflows locally.
 
 use std::process::Command;
 
@@ -10,7 +10,8 @@ use crate::{filesystem, process, workspace};
 
 const DIRECTORY: &str = ".github/workflows";
 
-/// Fails on wrong syntax or inputs, and on wide permissions, unpinned actions or injectable text.
+/// Runs actionlint and zizmor on the workflows. They reject wrong syntax, wrong inputs, excessive
+/// permissions, unpinned actions and template injection.
 pub(crate) fn check(stage: &Stage) -> Result<()> {
     let files = filesystem::list(&workspace::root().join(DIRECTORY))?;
     let mut actionlint = Command::new(ACTIONLINT.fetch(stage)?.join("actionlint"));
@@ -40,8 +41,8 @@ mod tests {
         }
     }
 
-    /// The release workflow runs only on a tag, so a renamed option would otherwise be noticed only
-    /// when it stops a release.
+    /// Tests that the xtask commands in the workflows are valid. The release workflow runs only on
+    /// a tag, so a renamed option would otherwise go unnoticed until it breaks a release.
     #[test]
     fn the_workflows_call_commands_that_exist() {
         let mut calls = 0;

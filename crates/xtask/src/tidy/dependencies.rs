@@ -1,4 +1,5 @@
-//! The crate table: which crate may depend on which, so that the crates without IO stay free of IO.
+//! Checks each crate's dependencies against a table of allowed dependencies, so that the crates
+//! without IO stay free of IO.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -13,10 +14,10 @@ use crate::process;
 /// The allowed dependencies of a crate, development dependencies aside.
 struct Allowed {
     package: &'static str,
-    /// Crates of this workspace.
+    /// The crates of this workspace that the package may depend on.
     ours: &'static [&'static str],
-    /// The third-party crates that it may use in addition to [`PURE`]. `None` for a crate with IO,
-    /// which may use any.
+    /// The third-party crates that the package may use in addition to [`PURE`]. `None` for a
+    /// package with IO, which may use any third-party crate.
     others: Option<&'static [&'static str]>,
 }
 
@@ -33,8 +34,8 @@ const PURE: &[&str] = &[
     "jiff",
     "md-5",
     "memchr",
-    // Authenticated encryption and key derivation of bytes in memory. Crates without IO never call
-    // its random number generator, but take salts as arguments.
+    // Allowed for authenticated encryption and key derivation in memory. Crates without IO never
+    // call the random number generator of `ring`, and take salts as arguments instead.
     "ring",
     "serde",
     "serde_json",
@@ -49,15 +50,18 @@ const PURE: &[&str] = &[
     // Compares in constant time.
     "subtle",
     "thiserror",
-    // Emitting an event does no IO by itself: only a crate with IO installs a subscriber.
+    // Allowed, because emitting a log event does no IO by itself. Only crates with IO install a
+    // subscriber.
     "tracing",
     "xxhash-rust",
-    // Compression of bytes in memory. This wraps the C library, because the pure Rust encoders
-    // match neither its speed nor its ratio, and `ring` needs a C compiler anyway.
+    // Compresses bytes in memory. This crate wraps the C library, because the pure Rust encoders
+    // are slower and compress less. It adds no build requirement, since the crate `ring` needs a C
+    // compiler anyway.
     "zstd",
 ];
 
-/// The crates with Kubernetes types. The client of `kube` is a feature, which [`refuse`] rejects.
+/// The crates that define Kubernetes types. `kube` also has an API client, but only behind a Cargo
+/// feature, which [`refuse`] rejects.
 const KUBERNETES_TYPES: &[&str] = &["k8s-openapi", "kube", "schemars"];
 
 const TABLE: &[Allowed] = &[
@@ -221,7 +225,8 @@ const TABLE: &[Allowed] = &[
     },
 ];
 
-/// A crate without IO may use only the listed libraries.
+/// A table entry for a crate without IO, which may use only the listed libraries and those in
+/// [`PURE`].
 const fn without_io(
     package: &'static str,
     ours: &'static [&'static str],
@@ -234,7 +239,8 @@ const fn without_io(
     }
 }
 
-/// A crate with IO may use any library, but only the listed crates of this workspace.
+/// A table entry for a crate with IO. It may use any library, but only the listed crates of this
+/// workspace.
 const fn with_io(package: &'static str, ours: &'static [&'static str]) -> Allowed {
     Allowed {
         package,
@@ -243,7 +249,8 @@ const fn with_io(package: &'static str, ours: &'static [&'static str]) -> Allowe
     }
 }
 
-/// Features of `kube` that only add types; all others bring the client with its sockets.
+/// The features of `kube` that only add types. Every other feature pulls in the API client, which
+/// does IO.
 const KUBE_TYPES: [&str; 3] = ["derive", "jsonpatch", "admission"];
 
 /// Whether `package` is a crate without IO.
@@ -268,7 +275,8 @@ struct Package {
 }
 
 impl Package {
-    /// Whether only tests use `dependency`: those of this crate, or those that enable its feature `fixture`.
+    /// Whether only tests use `dependency`. That holds for a dev-dependency, and for a dependency
+    /// of the feature `fixture`, which only tests enable.
     fn is_for_tests(&self, dependency: &Dependency) -> bool {
         let fixture = self.features.get("fixture");
         dependency.kind.as_deref() == Some("dev")
@@ -330,9 +338,9 @@ fn direct(package: &Package) -> Findings {
         .collect()
 }
 
-/// Finds sources that use the CRD types although their crate does not enable the feature `crd`. A
-/// workspace build unifies the features of all crates, so it would hide that such a crate does not
-/// build alone.
+/// Finds source files that use the CRD types although their crate does not enable the feature `crd`
+/// of `dynomite-api`. Such a crate does not build alone. A workspace build hides the mistake,
+/// because cargo unifies the features of all crates.
 fn missing_feature(package: &Package, sources: &[Source]) -> Findings {
     let has_feature = |it: &Dependency| {
         it.name == "dynomite-api" && it.kind.is_none() && it.features.iter().any(|it| it == "crd")
@@ -369,8 +377,8 @@ fn refuse(allowed: &Allowed, dependency: &Dependency) -> Option<String> {
     (name == "kube" && client).then(|| "kube may bring types here, no client".to_owned())
 }
 
-/// Crates with IO or randomness, banned anywhere in the dependency tree of a crate
-/// without IO.
+/// Third-party crates that do IO or produce random numbers. They must not appear anywhere in the
+/// dependency tree of a crate without IO.
 const WORLDLY: [&str; 9] = [
     "async-std",
     "hyper",

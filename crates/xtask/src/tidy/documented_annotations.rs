@@ -1,4 +1,5 @@
-//! Every annotation of the API must be documented, so that users can look it up.
+//! Checks that the manual mentions every Kubernetes annotation of the API, so that users can look
+//! each one up.
 
 use super::Findings;
 
@@ -14,7 +15,7 @@ pub(crate) fn check(source: &str, pages: &[String]) -> Findings {
         .collect()
 }
 
-/// The values of the constants that are annotations.
+/// The annotation names in `source`, which are the values of its `ANNOTATION_*` constants.
 fn values(source: &str) -> impl Iterator<Item = &str> {
     let constants = source.split("pub const ANNOTATION_").skip(1);
     constants.filter_map(|constant| constant.split('"').nth(1))

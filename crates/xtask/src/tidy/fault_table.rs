@@ -1,17 +1,17 @@
-//! Checks the table of faults. Each test that it cites must exist, and each fault must cite a test
-//! or state that it has none.
+//! Checks the manual's table that maps each kind of fault to the tests that cover it. Each cited
+//! test must exist, and each row must cite a test or state that it has none.
 
 use std::collections::BTreeSet;
 
 use super::Findings;
 use super::rust_source::Source;
 
-/// The table of faults, and the checklist of security in the same form.
+/// The pages to check: the table of faults, and the security checklist, which has the same format.
 pub(crate) const PAGES: [&str; 2] = [
     "docs/internals/faults.md",
     "docs/internals/security-checklist.md",
 ];
-/// Marks a fault that no test covers.
+/// The text with which a table row admits that no test covers its fault.
 const NOT_SHOWN: &str = "not shown";
 
 /// Finds every row of the page that cites a test that does not exist, or no test at all.
@@ -31,7 +31,7 @@ pub(crate) fn check(path: &str, page: &str, sources: &[Source]) -> Findings {
     findings
 }
 
-/// The fault a row of the table is about, such as `F07`.
+/// The ID of the fault that a table row describes, such as `F07`. `None` for any other line.
 fn fault(row: &str) -> Option<&str> {
     let first = row.strip_prefix("| ")?.split(' ').next()?;
     let (letter, number) = first.split_at_checked(1)?;

@@ -1,5 +1,5 @@
-//! Checks that a module uses only the layers below it, and that other layers cannot access its
-//! fields.
+//! Checks the layering of modules. A module may use only the modules in the layers below it, and
+//! must not expose its struct fields to other layers.
 //!
 //! The layers of a crate or a folder are listed in its documentation, in the table after the
 //! heading `# Layers`. So the table that people read is the table that is checked.
@@ -11,7 +11,8 @@ use super::rust_source::{Source, outside_tests};
 
 /// The crates in which each layer must also keep its fields private from the other layers.
 const WITH_PARTS: [&str; 3] = ["dynomite-engine", "dynomite-lifecycle", "dynomite-order"];
-/// These crates have layers too, but their layers share plain data, whose fields may be visible.
+/// The crates in which the order of layers is checked, but fields may be visible across layers.
+/// Their layers share plain data types.
 const WITH_LAYERS: [&str; 5] = [
     "dynomite-operator",
     "dynomite-planner",
@@ -69,7 +70,8 @@ pub(crate) fn check(sources: &[Source]) -> Findings {
     findings
 }
 
-/// The names in the first column of the table, from top to bottom.
+/// The module names in the first column of the `# Layers` table in a file's documentation, from the
+/// top layer to the bottom layer.
 fn layers_of(source: &Source) -> Vec<&str> {
     let lines = source.text.lines().skip_while(|it| *it != "//! # Layers");
     lines

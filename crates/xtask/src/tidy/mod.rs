@@ -1,4 +1,5 @@
-//! Checks what compiler and clippy cannot see.
+//! `cargo xtask tidy`: checks the repository's own rules, which the compiler and clippy cannot
+//! check.
 //!
 //! - `dependencies`, `purity`, `unsafe_code`: what a crate may use
 //! - `quotes`: where bytes, which may be users' data, become text
@@ -39,7 +40,8 @@ pub(crate) fn run() -> Result<()> {
     result
 }
 
-/// Runs the checks as stages of a longer command. All checks run, even after one has failed.
+/// Runs the checks as steps of a longer command, such as `cargo xtask test`. All checks run, even
+/// after one has failed.
 pub(crate) fn check(stages: &mut Stages) -> Result<()> {
     let root = workspace::root();
     let sources = rust_source::read_all(&root)?;
@@ -84,7 +86,8 @@ pub(crate) fn check(stages: &mut Stages) -> Result<()> {
     Ok(())
 }
 
-/// One message for each finding: where it is, and why it is wrong.
+/// The violations that a check has found. Each message says where the violation is, and why it is
+/// wrong.
 type Findings = Vec<String>;
 
 fn report(findings: &Findings) -> Result<()> {
@@ -125,7 +128,8 @@ fn print_sizes(sources: &[Source]) {
     }
 }
 
-/// Every file with one of the extensions that belongs to the repository, sorted.
+/// Lists the files below `root` that have one of the extensions, sorted. Hidden directories,
+/// `target` and `node_modules` are skipped.
 pub(crate) fn find_files(root: &Path, extensions: &[&str]) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     let mut open = vec![root.to_owned()];

@@ -1,4 +1,5 @@
-//! Relative links in Markdown files must lead to a file or directory of the repository.
+//! Checks that each relative link in a Markdown file leads to a file or directory of the
+//! repository.
 
 use std::path::{Path, PathBuf};
 
@@ -30,7 +31,8 @@ fn broken(root: &Path, page: &Path, text: &str) -> Findings {
         .collect()
 }
 
-/// The relative targets of inline links and images, with their offsets; code is left out.
+/// The relative targets of inline links and images, with their byte offsets. Links inside code
+/// blocks and inline code are skipped.
 fn targets(text: &str) -> Vec<(usize, &str)> {
     let mut found = Vec::new();
     let mut fenced = false;
@@ -41,7 +43,8 @@ fn targets(text: &str) -> Vec<(usize, &str)> {
         }
         if !fenced {
             found.extend(row.match_indices("](").filter_map(|(position, _)| {
-                // An even number of backticks before it: the link is not inside inline code.
+                // The link is outside inline code if an even number of backticks precedes it in its
+                // line.
                 let prose = row[..position].matches('`').count() % 2 == 0;
                 let rest = &row[position + 2..];
                 let target = rest[..rest.find([')', ' '])?].trim();

@@ -1,6 +1,6 @@
-//! Keeps users' data out of logs and reports. Keys, values and stores' answers are passed around as
-//! bytes, which have no `Display`, so a message can quote them only after a conversion to text.
-//! This check allows such conversions only in the listed files.
+//! Keeps users' data out of logs and reports. Keys, values and the replies of stores are passed
+//! around as bytes, which do not implement `Display`. So a log message can contain them only after
+//! a conversion to text. This check allows such conversions only in the listed files.
 
 use super::Findings;
 use super::rust_source::Source;
@@ -16,27 +16,30 @@ const CRATES: [&str; 7] = [
 /// they convert.
 #[rustfmt::skip]
 const ALLOWED: [&str; 6] = [
-    // A request or an answer, which is sent only to the client that it belongs to.
+    // These files convert a request or a reply. The text goes only to the client that sent the
+    // request.
     "engine/answer/ engine/command/ engine/error_text.rs engine/feature/blocking/attempt.rs \
      engine/feature/client_list/ engine/feature/connection.rs engine/feature/description.rs \
      engine/feature/separable.rs engine/feature/tracking/options.rs engine/session/client_line.rs \
      engine/store/kvrocks/scripts.rs",
-    // A request, which is sent to a `MONITOR` client whose user may read all keys.
+    // This file converts a request for a `MONITOR` client, whose user may read all keys anyway.
     "engine/feature/pubsub/monitor.rs",
-    // Keys, which are shown to the administrator who asked for them through `kubectl exec`.
+    // These files convert keys, to show them to the administrator who asked for them through
+    // `kubectl exec`.
     "recovery/key_tools/",
-    // A store's statistics and settings, and numbers in its answers.
+    // These files convert only a store's statistics and settings, and numbers in its replies.
     "engine/feature/census.rs engine/feature/used_keys.rs engine/replicate/classical/cuts.rs \
      engine/store/kvrocks/order/replies.rs engine/store/redis/order/replica_buffer.rs \
      engine/store/redis/order/replies.rs engine/store/side_connection.rs server/driver/store_activity.rs \
      server/driver/store_limits.rs sidecar/store/memcached/connection.rs sidecar/store/memcached/stats.rs \
      sidecar/store/redis/backup/bgsave.rs sidecar/store/resp/ sidecar/fixture/ snapshot/rdb/verifier.rs",
-    // Our own protocols and files.
+    // These files convert only Dynomite's own protocols and files.
     "engine/replicate/ordered/channels.rs order/local/rescued_writes.rs protocol/replication.rs \
      server/netflix_cipher/shared_key.rs server/seeds_provider.rs sidecar/certificates.rs \
      sidecar/engine_rest.rs sidecar/plain_port/forwarded_metrics.rs sidecar/run/engine_task.rs \
      snapshot/tar_stream.rs",
-    // A store's reply or log line, which becomes a `Gist`: the same text with users' data redacted.
+    // These files convert a store's reply or log line into a `Gist`, which is the same text with
+    // users' data redacted.
     "protocol/hidden/ sidecar/launch/exit.rs",
 ];
 

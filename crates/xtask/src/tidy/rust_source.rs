@@ -1,4 +1,5 @@
-//! The outline of each Rust source: its modules, functions, fields and paths.
+//! Parses each Rust source file into an outline for the checks of `cargo xtask tidy`: its modules,
+//! functions and fields, and the paths that it mentions.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -12,7 +13,7 @@ use syn::{Attribute, Block, Ident, Meta, Signature, UseTree, Visibility};
 
 use crate::filesystem;
 
-/// The `cfg` conditions of items that no shipped program contains, as `syn` prints them.
+/// The `cfg` conditions that mark test-only items, spelt as `syn` prints them.
 const TEST_ONLY: [&str; 2] = ["test", "any (test , feature = \"fixture\")"];
 
 #[derive(Default)]
@@ -21,7 +22,7 @@ pub(crate) struct Source {
     pub(crate) path: PathBuf,
     pub(crate) text: String,
     pub(crate) functions: Vec<Function>,
-    /// Imports, other paths, and the names of called methods.
+    /// Every name that the file mentions: imports, other paths, and the names of called methods.
     names: Vec<Mention>,
     /// The scope of each field with restricted visibility, such as the `super` of `pub(super)`.
     field_scopes: Vec<Mention>,
@@ -150,7 +151,7 @@ impl Source {
         }
     }
 
-    /// Records the item's lines if it has `#[cfg(test)]`, and returns whether it has.
+    /// If the item has `#[cfg(test)]`, records its lines as test code and returns true.
     fn note_test_item(&mut self, attributes: &[Attribute], item: &impl Spanned) -> bool {
         let is_test = attributes.iter().any(|it| {
             matches!(&it.meta, Meta::List(it) if it.path.is_ident("cfg") && TEST_ONLY.contains(&&*it.tokens.to_string()))
@@ -221,7 +222,8 @@ impl Visit<'_> for Source {
     }
 
     fn visit_macro(&mut self, call: &syn::Macro) {
-        // The tests in `proptest!` have a syntax of their own.
+        // Find the tests in `proptest!` by scanning its tokens for `fn`, because the macro has its
+        // own syntax, which `syn` cannot parse.
         if call.path.segments.iter().any(|it| it.ident == "proptest") {
             let tokens: Vec<_> = call.tokens.clone().into_iter().collect();
             for pair in tokens.windows(2) {
@@ -240,7 +242,8 @@ impl Visit<'_> for Source {
         visit::visit_macro(self, call);
     }
 
-    /// A macro's arguments cannot be parsed, so any names that are joined by `::` count as a path.
+    /// Collects the paths in a macro's arguments. The arguments cannot be parsed as Rust, so any
+    /// names that are joined by `::` count as a path.
     fn visit_token_stream(&mut self, tokens: &TokenStream) {
         let mut colons = 0;
         for token in tokens.clone() {
@@ -284,7 +287,8 @@ pub(crate) fn read_all(root: &Path) -> Result<Vec<Source>> {
             let text = filesystem::read_text(&path)?;
             let path = path.strip_prefix(root).unwrap_or(&path).to_owned();
             sources.push(Source::parse(path, text)?);
-            // Otherwise the parser keeps the text of all files, and searches it for each line number.
+            // Clear the parser's span data. Otherwise the parser keeps the text of all files, and
+            // searches all of it for each line number.
             proc_macro2::extra::invalidate_current_thread_spans();
         }
     }

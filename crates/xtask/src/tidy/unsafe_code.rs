@@ -1,4 +1,5 @@
-//! The workspace forbids `unsafe`, but only in the packages that inherit its lints.
+//! Checks that the workspace forbids `unsafe`, and that every package inherits the workspace's
+//! lints. Without that inheritance, the ban would not apply to the package.
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +11,7 @@ use super::Findings;
 const FORBIDS: &str = "\n[workspace.lints.rust]\nunsafe_code = \"forbid\"\n";
 const INHERITS: &str = "\n[lints]\nworkspace = true\n";
 
-/// Every manifest that lets `unsafe` in.
+/// Finds every `Cargo.toml` that allows `unsafe`.
 pub(crate) fn check(root: &Path) -> Result<Findings> {
     let mut findings = Vec::new();
     for path in super::find_files(root, &["toml"])? {

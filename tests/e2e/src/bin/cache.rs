@@ -1,9 +1,9 @@
 //! A memcached client that fills a cache, changes it until its standard input closes, and then
-//! reads every item through every target. It prints one tally for the changes, and one for the
-//! final reads.
+//! reads every item through every target address. It prints the counts of successes and failures
+//! twice: for the changes, and for the final reads.
 //!
-//! Half of the items never change. The others are overwritten or deleted in turn. That happens
-//! slowly, so that a stale value that reappears is not hidden by a later write.
+//! Half of the items never change. The other half are overwritten or deleted in turn. The changes
+//! are slow, so that a later write does not hide a stale value that reappears.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
@@ -82,8 +82,8 @@ fn main() -> Result<()> {
 }
 
 impl Cache {
-    /// Writes or deletes these items. An item's memcached flags hold its key, and its value is its
-    /// version.
+    /// Writes these items, or deletes those that have no version. Each item's value is its version,
+    /// and its memcached flags repeat its key.
     fn write(&mut self, keys: &[usize]) -> Result<()> {
         let request = |&key: &usize| match self.versions[key] {
             Some(version) => format!(
@@ -126,8 +126,8 @@ impl Cache {
         Ok(())
     }
 
-    /// Retries the requests through the next target until they succeed, so that their outcome is
-    /// known.
+    /// Sends the requests, and after a failure retries them through the next target address. Only a
+    /// success makes their outcome known.
     fn exchange<T>(
         &mut self,
         requests: &str,

@@ -1,5 +1,5 @@
-//! Clients of a ring that requires passwords and TLS. The program prints `started` first, and its
-//! result as JSON when it finishes.
+//! Runs test clients against a ring that requires passwords and TLS. The program prints `started`
+//! first, and its result as JSON when it finishes.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,19 +19,20 @@ use dynomite_e2e::stop_flag::until_input_ends;
 
 /// The interval between two requests of an application.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
-/// For each of the three applications: the number of writes after which it reconnects, even if the
-/// Secret is unchanged.
+/// The program simulates three applications. For each, this is the number of writes after which it
+/// reconnects, even if its credentials are unchanged.
 const WRITES_PER_CONNECTION: [u64; 3] = [5, 50, u64::MAX];
-/// How long `ask` waits for further bytes before it considers an answer complete.
+/// The subcommand `ask` considers a reply complete when no further bytes arrive for this long.
 const IDLE_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Parser)]
 enum Command {
-    /// Writes and reads until standard input closes, and never retries. The file has the entries of
-    /// the ring's Secret for applications as JSON, and may change while the program runs.
+    /// Writes and reads until standard input closes, and never retries. The file `secret` holds the
+    /// credentials from the ring's Secret for applications, as JSON. It may change while the
+    /// program runs.
     Follow { secret: PathBuf, prefix: String },
-    /// Sends each message of a JSON file over a connection of its own, and prints all that comes
-    /// back, or the error.
+    /// Sends each message of a JSON file over a connection of its own, and prints the whole reply
+    /// or the error.
     Ask { messages: PathBuf },
 }
 
@@ -56,8 +57,8 @@ fn main() -> Result<()> {
 
 fn ask(dial: &Dial, message: &str) -> String {
     let mut answer = Vec::new();
-    // The server closes the connection after these messages, so the longer timeout costs time only
-    // if the server stalls.
+    // Use the longer timeout for messages after which the server closes the connection. The read
+    // then ends at the close, so the timeout costs time only if the server stalls.
     let closes = message.ends_with("QUIT\r\n") || message.contains("Connection: close");
     let asked = dial
         .connect(if closes {
@@ -109,7 +110,8 @@ fn follow(secret: &Path, prefix: &str) -> Tally {
     tally.into_inner().expect("no application panics")
 }
 
-/// An application with one connection, and the Secret with which it opened that connection.
+/// A simulated application. It has one connection, and remembers the credentials with which it
+/// opened that connection.
 #[derive(Default)]
 struct Application {
     connection: Option<BufReader<Box<dyn Stream>>>,

@@ -1,7 +1,7 @@
 //! A client that increments counters in pipelines, and fails if an answer skips or repeats a number.
 //!
-//! After an error it continues with new keys, so each key has at most one `INCR` of unknown outcome
-//! from this client.
+//! After an error, the client switches to new keys. So each key has at most one `INCR` from this
+//! client whose outcome is unknown.
 
 use std::sync::atomic::Ordering;
 use std::thread;
@@ -18,9 +18,9 @@ const PIPELINE_INTERVAL: Duration = Duration::from_millis(50);
 /// The backoff after a failed retry.
 const BACKOFF: Duration = Duration::from_millis(500);
 
-/// Every kind of plain write (a write that a following datacenter may acknowledge locally), on keys
-/// that are also replaced and deleted. `@` stands for the key prefix, `$` for a value of this
-/// client, and `#` for a small number.
+/// One command for each kind of "plain write": a write that a follower datacenter may acknowledge
+/// before the home has it. The list also overwrites and deletes the keys that it writes. `@` stands
+/// for the key prefix, `$` for a value of this client, and `#` for a small number.
 const PLAIN_WRITES: &str = "SET @text $, SETEX @text 9000 $, PSETEX @text 9000000 $, MSET @text $ @other $,
     EXPIRE @text 8000 GT, PEXPIRE @hash 8000000, PERSIST @text, GETEX @other EX 7000, DEL @text @list,
     INCRBY @number #, DECR @number, DECRBY @number #, SET @number #, LPUSH @list $, RPUSH @list $,
@@ -36,7 +36,8 @@ struct Arguments {
     prefix: String,
     /// The number of counters in one pipeline
     width: usize,
-    /// Another client uses the same prefix, so accept any count. Also send all kinds of plain write
+    /// Accept any count, because another client increments the same keys. Also send other kinds of
+    /// writes
     #[arg(long)]
     shared: bool,
 }

@@ -1,5 +1,5 @@
-//! Simulates the latency between two regions: a TCP relay that delays every byte, for kernels
-//! without netem.
+//! Simulates the latency between two regions with a TCP relay that delays every byte. This works on
+//! kernels without netem.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 
-/// Half of a round trip.
+/// The delay in each direction, which is half of the round-trip time.
 const DELAY: Duration = Duration::from_millis(25);
 /// How many chunks may be in flight in one direction.
 const WINDOW: usize = 1024;
@@ -66,7 +66,8 @@ impl Arguments {
                 break;
             }
         }
-        // The thread for the other direction may have closed the socket already.
+        // Ignore the error, because the thread for the other direction may have closed the socket
+        // already.
         let _ = to.shutdown(Shutdown::Both);
     }
 }

@@ -1,8 +1,10 @@
-//! A load that records every operation, and the readers that check the result.
+//! Runs test clients that record every operation in a history, and checks the ring's data and
+//! backups against that history.
 //!
-//! The program prints `started` first. `write` stops when its standard input closes or after
-//! `--seconds`, and saves the history to a file. `read` prints each rack's data, and `backups`
-//! prints verdicts on the backups taken meanwhile, as JSON. `race`, `mixed`, `heavy` and `probe`
+//! The program prints `started` first. The subcommand `write` stops when its standard input closes
+//! or after `--seconds`, and saves the history to a file. `read` prints each rack's data as JSON.
+//! `backups` checks the backups taken meanwhile, and prints the results as JSON. `race`, `mixed`,
+//! `heavy` and `probe` stop like `write`, and print their results.
 //! stop like `write`, and print their results.
 
 use std::collections::BTreeMap;
@@ -20,8 +22,8 @@ use dynomite_e2e::{bulk, storage};
 
 #[derive(Parser)]
 struct Arguments {
-    /// For `race` and `bulk` on a ring with a password and TLS: the entries of its Secret for
-    /// applications, as JSON.
+    /// The credentials from the ring's Secret for applications, as JSON. `race` and `bulk` need
+    /// them if the ring requires a password and TLS.
     #[arg(long, global = true, value_parser = |text: &str| serde_json::from_str::<Binding>(text))]
     binding: Option<Binding>,
     #[command(subcommand)]
@@ -66,7 +68,7 @@ enum Command {
     Mixed {
         #[arg(long, value_delimiter = ',')]
         targets: Vec<String>,
-        /// The name of the long list.
+        /// The key of a long list that the clients also work on.
         #[arg(long)]
         list: String,
         #[arg(long, default_value_t = 7200)]
@@ -91,19 +93,20 @@ enum Command {
         #[arg(long, default_value_t = 7200)]
         seconds: u64,
     },
-    /// Prints the keys of a history as each target has them.
+    /// Reads the keys that a recorded history has written from each target, and prints their
+    /// values.
     Read {
         #[arg(long, value_delimiter = ',')]
         targets: Vec<String>,
         #[arg(long)]
         history: PathBuf,
     },
-    /// Prints a verdict for each backup.
+    /// Checks each backup against the recorded history, and prints the results.
     Backups {
         /// Where the tests' object storage listens, as `http://10.0.0.1:8333`.
         #[arg(long)]
         endpoint: String,
-        /// Directories of backups in its bucket.
+        /// The directories of the backups to check, within the tests' bucket.
         #[arg(long, value_delimiter = ',')]
         directories: Vec<String>,
         #[arg(long)]

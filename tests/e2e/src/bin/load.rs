@@ -1,8 +1,8 @@
 //! A Redis client that counts its successes and failures. It can fill a ring, verify the data,
 //! write continuously, or watch one node.
 //!
-//! It prints `started` first, and a tally as JSON when it finishes. Continuous loads stop when
-//! their standard input closes, or after `--seconds` at the latest.
+//! It prints `started` first, and its counts as JSON when it finishes. The continuous modes stop
+//! when standard input closes, or after `--seconds` at the latest.
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpStream, ToSocketAddrs as _};
@@ -20,9 +20,9 @@ use redis::{Connection, RedisResult};
 
 /// How many keys one pipeline carries.
 const BATCH: u64 = 500;
-/// The interval between two operations of a writer or reader. With four writers that is two hundred
-/// operations a second, enough to notice every outage. More would take CPU time from the ring and
-/// from other programs.
+/// The interval between two operations of a writer or reader. Four writers then send 200 operations
+/// a second, which is enough to notice every outage. A higher rate would take CPU time from the
+/// ring and from other programs.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
 /// How many examples of failures are kept.
 const EXAMPLES: usize = 5;
@@ -46,7 +46,7 @@ enum Command {
         #[arg(long, default_value_t = 0)]
         bytes: usize,
     },
-    /// Reads the keys of `fill` through one target.
+    /// Reads the keys that `fill` has written through one target, and checks their values.
     Verify {
         #[arg(long)]
         target: String,
@@ -85,8 +85,8 @@ enum Command {
         #[arg(long, default_value_t = 60)]
         seconds: u64,
     },
-    /// Reads the keys of `fill` from one node in a loop, until standard input closes. An error
-    /// reply is fine, but a wrong value is counted.
+    /// Reads the keys that `fill` has written from one node in a loop, until standard input closes.
+    /// An error reply is acceptable, but a wrong value counts as a failure.
     Watch {
         #[arg(long)]
         target: String,
@@ -205,7 +205,7 @@ fn note(tally: &mut Tally, example: impl FnOnce() -> String) {
     }
 }
 
-/// One writer's connection to whichever target answers.
+/// A writer's connection, which moves on to the next target address when the current target fails.
 struct Roaming<'a> {
     targets: &'a [String],
     at: usize,
@@ -312,7 +312,8 @@ fn write_on(
                     roaming.next();
                     if tries == retries {
                         tally.failed += 1;
-                        // The outcome is unknown, so the key has no expected value.
+                        // Forget the key's expected value, because the failed write may or may not
+                        // have taken effect.
                         last.remove(&key);
                         note(&mut tally, || format!("{error:#} after {took} ms"));
                         break;
@@ -325,8 +326,8 @@ fn write_on(
     (tally, last.into_iter().collect())
 }
 
-/// Reads `keys` through `target`, and counts lost writes. A target that is behind may take up to
-/// `lag` to catch up, once for all batches together.
+/// Reads `keys` through `target`, and counts lost writes. If the target returns old values, it gets
+/// up to `lag` to catch up. That time is granted once in total, and not for each batch.
 fn read_back(target: &str, keys: &[(String, u64)], lag: Duration, tally: &mut Tally) -> Result<()> {
     let mut connection = once_routed(target, connect)?;
     let mut behind_since = None;
@@ -346,7 +347,8 @@ fn read_back(target: &str, keys: &[(String, u64)], lag: Duration, tally: &mut Ta
                     if is_behind(&found)
                         && behind_since.get_or_insert_with(Instant::now).elapsed() < lag => {}
                 Ok(found) => break found,
-                // A node that is being replaced closes its connections.
+                // Reconnect and retry, because a node that is being replaced closes its
+                // connections.
                 Err(_) if begin.elapsed() < REQUEST_TIMEOUT => {
                     connection = connect(target).unwrap_or(connection);
                 }

@@ -57,7 +57,7 @@ impl Operators {
 
     fn signal(&self, operator: usize, signal: Signal) {
         if let Some(child) = self.all().get(operator) {
-            // An operator that has exited is restarted anyway.
+            // Ignore the error, because an operator that has already exited is restarted anyway.
             let _ = kill_process(Pid::from_child(child), signal);
         }
     }

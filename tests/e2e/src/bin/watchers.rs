@@ -1,5 +1,5 @@
-//! A busy connection pool. Some of its connections `WATCH` a key that no other client writes, and
-//! then set it in a transaction.
+//! Simulates a busy connection pool. Some of its connections `WATCH` a key that no other client
+//! writes, and then set that key in a transaction.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,9 +15,9 @@ use redis::{Connection, RedisResult, Value};
 const CONNECTIONS: u32 = 43;
 const WATCHERS: u32 = 18;
 const WATCH_DURATION: Duration = Duration::from_millis(700);
-/// The manual promises that a planned handover does not abort transactions shorter than one second.
-/// A transaction that a busy machine has stretched beyond this duration is therefore allowed to
-/// fail.
+/// A transaction that takes longer than this, because the machine is busy, is allowed to fail. The
+/// manual promises only that transactions shorter than one second survive a planned change of
+/// leader.
 const SHORT_TRANSACTION_THRESHOLD: Duration = Duration::from_millis(900);
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 

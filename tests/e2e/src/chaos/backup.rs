@@ -1,4 +1,5 @@
-//! Backups of a ring under a recorded load: each must hold a state that existed while it was taken.
+//! Checks backups that were taken while test clients wrote to the ring. Each backup must hold a
+//! state that existed during the backup, according to the clients' recorded operations.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fmt::Write as _;
@@ -19,36 +20,38 @@ use super::check::check;
 use super::history::{History, OperationOutcome, RackData, Value, digest};
 use super::{UNRECORDED, race};
 
-/// A write acknowledged this long before a snapshot began must be in it, because the
-/// node first asks its replicas. The margin covers clock skew and network delay.
+/// A snapshot must contain every write that was acknowledged at least this long before the snapshot
+/// began. A node can promise this, because it checks with its replicas before it takes a snapshot.
+/// The margin covers clock skew and network delay.
 const REPLICATION_MARGIN_MS: u64 = 1000;
-/// The same margin for a snapshot whose manifest reports that its node may have missed writes.
+/// Replaces `REPLICATION_MARGIN_MS` if the backup manifest reports that the snapshot's node may
+/// have missed writes.
 const LAGGING_SOURCE_MARGIN_MS: u64 = 60_000;
-/// How far the clock of a node and that of the load may differ.
+/// How far the clocks of a node and of the test clients may differ.
 const CLOCK_SKEW_MARGIN_MS: u64 = 50;
-/// The maximum size of one value of the load, in bytes.
+/// The maximum size of one value that the test clients write, in bytes.
 const LARGEST_VALUE: usize = 16 << 20;
 
-/// The verdict on one backup.
+/// The result of checking one backup against the recorded operations.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Judged {
     /// The backup's directory in the backup store.
     pub directory: String,
-    /// The number of the load's keys in the backup.
+    /// How many of the test clients' keys the backup contains.
     pub keys: usize,
     /// The number of operations that the backup must contain.
     pub required: usize,
-    /// The number of violations.
+    /// The number of mismatches between the backup and the recorded operations.
     pub complained: usize,
-    /// A summary with the first violations.
+    /// A summary of the check as text, with the first mismatches.
     pub verdict: String,
-    /// The [`digest`] of its content.
+    /// The [`digest`] of the backup's keys and values.
     pub holds: u64,
 }
 
 /// Reads a backup as a restore would, and verifies all digests. Then checks each snapshot against
-/// the history, which determines the operations that the snapshot may contain and those that it
-/// must.
+/// `history`, the recorded operations of the test clients. Their times determine which operations
+/// the snapshot must contain, and which it may contain.
 pub async fn judge(
     place: &BackupPlace,
     credentials: &StoreCredentials,
@@ -94,7 +97,7 @@ pub async fn judge(
         judged.keys += state.len();
         judged.required += verdict.acknowledged;
         judged.complained += verdict.complained + usize::from(strange.is_some());
-        // Writing to memory does not fail.
+        // Ignore the result, because writing to a string cannot fail.
         let _ = writeln!(
             judged.verdict,
             "token {} of {}: {verdict}",
@@ -152,13 +155,14 @@ async fn read(
         "{} of {keys} keys were read",
         state.len()
     );
-    // Drop the keys of the racing clients and the probes, whose operations this history does not
-    // record.
+    // Drop the keys of the other test clients (the linearizability test and the availability
+    // probes), because this history does not record their operations.
     state.retain(|key, _| !key.starts_with(race::KEY_PREFIX) && !key.starts_with(UNRECORDED));
     Ok(state)
 }
 
-/// The state of a store after these commands.
+/// Applies Redis commands in RESP format to an empty data set, and returns the resulting keys and
+/// values.
 fn apply(commands: &[u8]) -> Result<RackData> {
     let mut state = RackData::new();
     let mut rest = commands;
@@ -221,9 +225,10 @@ fn length(rest: &mut &[u8], mark: u8) -> Option<usize> {
 }
 
 impl History {
-    /// The history of the selected keys at an instant between `from` and `to`, in
-    /// milliseconds since 1970. Operations begun after `to` have not happened;
-    /// operations answered after `from` may have.
+    /// Reduces the history to what a snapshot may contain that was taken between `from` and `to`,
+    /// in milliseconds since 1970. Only the keys that `of` selects are kept. Operations that began
+    /// after `to` are dropped. Operations that were answered after `from` get an unknown outcome,
+    /// because the snapshot may or may not contain them.
     fn between(&self, from: u64, to: u64, of: impl Fn(&str) -> bool) -> Self {
         let begun = self
             .operations
@@ -240,7 +245,7 @@ impl History {
         }
     }
 
-    /// The keys of its operations.
+    /// The keys that the history's operations use.
     fn keys(&self) -> HashSet<&str> {
         let keys = self.operations.iter().map(|it| it.key.as_str());
         keys.collect()

@@ -1,23 +1,24 @@
-//! Checks whether the operations of a history can explain the racks' data.
+//! Checks whether the data in each rack can be the result of the operations that the test clients
+//! have recorded.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::history::{History, Operation, OperationEffect, OperationOutcome, RackData, Value};
 
-/// How many violations a verdict describes in detail.
+/// How many violations the result describes in detail. Further violations are only counted.
 const COMPLAINTS: usize = 20;
 
-/// The result of the check.
+/// The result of checking the racks' data against the recorded operations.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HistoryVerdict {
-    /// Operations that were acknowledged.
+    /// The number of operations that were acknowledged.
     pub acknowledged: usize,
-    /// Operations with an unknown outcome.
+    /// The number of operations with an unknown outcome.
     pub unknown: usize,
     /// The number of keys that were checked.
     pub keys: usize,
-    /// The violations; empty if there are none.
+    /// Descriptions of the first violations; empty if there are none.
     pub complaints: Vec<String>,
     /// The total number of violations, including those that are not listed in `complaints`.
     pub complained: usize,
@@ -151,8 +152,9 @@ fn set(operations: &[&Operation], value: &Value) -> Result<(), String> {
     membership(operations, found)
 }
 
-/// Checks that `found` has every acknowledged element exactly once, every element of unknown
-/// outcome at most once, and nothing else.
+/// Checks the elements `found` in a set or list against the operations that added elements. Each
+/// acknowledged element must be there exactly once. An element whose write has an unknown outcome
+/// may be there at most once. No other element is allowed.
 fn membership(operations: &[&Operation], found: &[u64]) -> Result<(), String> {
     let there: BTreeSet<u64> = found.iter().copied().collect();
     if there.len() != found.len() {

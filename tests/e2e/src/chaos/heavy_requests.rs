@@ -1,5 +1,5 @@
-//! Requests that cause much replication traffic, return large answers or run for a long time. They
-//! are sized for stores of 256 MiB on small disks.
+//! Sends requests that cause much replication traffic, return large replies or run for a long time.
+//! The requests are sized for stores of 256 MiB on small disks.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,8 +13,8 @@ use super::UNRECORDED;
 use super::random::ChaosRandom;
 use crate::client::connect;
 
-/// The number of entries in a test stream or set. Reading all entries of such a stream with
-/// `XREADGROUP` replicates about 6 MB of effects.
+/// The number of entries in a test stream or set. When `XREADGROUP` reads all entries of such a
+/// stream, the leader replicates about 6 MB of commands.
 const ELEMENTS: usize = 30_000;
 /// The interval between two requests, which gives the stores time to rewrite their append-only
 /// files.
@@ -32,8 +32,8 @@ const REQUESTS: [(&str, HeavyRequest); 5] = [
     ("SPOP", pop_many),
 ];
 
-/// Sends heavy requests until `ended` is set. Returns how often each kind got the right answer.
-/// Failures are not counted, because a fault may fail any single request.
+/// Sends heavy requests until `ended` is set. Returns how often each kind of request got the right
+/// reply. Failures are not counted, because an injected fault may make any single request fail.
 pub fn heavy_requests(
     targets: &[String],
     seed: u64,
@@ -59,7 +59,7 @@ pub fn heavy_requests(
     answered
 }
 
-/// Calls a command for each `i` up to [`ELEMENTS`].
+/// Runs a Lua loop that executes `redis.call(call)` for each `i` from 1 to [`ELEMENTS`].
 fn fill(connection: &mut Connection, key: &str, call: &str) -> Result<()> {
     let script = format!("for i = 1, {ELEMENTS} do redis.call({call}) end");
     Ok(cmd("EVAL").arg((script, 1, key)).exec(connection)?)

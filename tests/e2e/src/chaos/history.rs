@@ -1,4 +1,5 @@
-//! The operations of a load, their outcomes, and the resulting data.
+//! Defines the history that test clients record (their operations, with the outcomes), and the data
+//! that is checked against it.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -9,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::power::Unsynced;
 
-/// The effect of an operation on its key.
+/// What a recorded operation does to its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OperationEffect {
@@ -25,42 +26,43 @@ pub enum OperationEffect {
     Delete,
 }
 
-/// The outcome of an operation.
+/// What a test client knows about the result of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OperationOutcome {
-    /// It was answered with success.
+    /// The ring replied with success.
     Acknowledged,
     /// The operation failed or got no answer. It may have been applied, or may still be applied
     /// later.
     Unknown,
 }
 
-/// One operation. Operations on a key with one writer are listed in the order in which
-/// they began.
+/// One recorded write of a test client. If a key has only one writer, its operations are listed in
+/// the order in which they began.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Operation {
-    /// The key.
+    /// The key that the operation writes.
     pub key: String,
     /// The effect on the key.
     pub what: OperationEffect,
-    /// The outcome.
+    /// Whether the operation was acknowledged, or has an unknown outcome.
     pub outcome: OperationOutcome,
-    /// When it was begun, milliseconds since 1970.
+    /// When the operation began, in milliseconds since 1970.
     pub begun: u64,
-    /// How long it took, milliseconds.
+    /// How long the operation took, in milliseconds.
     pub took: u64,
 }
 
-/// All operations of a load.
+/// All operations that the test clients have recorded in one run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
-    /// The operations, grouped by writer, each writer's in the order in which it sent them.
+    /// The operations, grouped by writer. Each writer's operations are in the order in which it
+    /// sent them.
     pub operations: Vec<Operation>,
 }
 
 impl History {
-    /// Writes one operation per line.
+    /// Writes the history as JSON, with one operation on each line.
     pub fn save(&self, out: &mut impl Write) -> Result<()> {
         for operation in &self.operations {
             serde_json::to_writer(&mut *out, operation)?;
@@ -103,14 +105,15 @@ pub enum Value {
     Set(Vec<u64>),
     /// The elements of a list, in its order.
     List(Vec<u64>),
-    /// A value that no operation of the load could have written.
+    /// A value that none of the test clients' operations could have written.
     Foreign(String),
 }
 
-/// The keys of a load as one rack has them.
+/// The test clients' keys with their values, as read from one rack.
 pub type RackData = BTreeMap<String, Value>;
 
-/// A hash of a state, comparable only within one build of these programs.
+/// A hash of the keys and values in `state`. Such hashes can be compared only within one build of
+/// these programs.
 pub fn digest(state: &RackData) -> u64 {
     let mut hasher = DefaultHasher::new();
     let held = state.iter().filter(|(_, value)| **value != Value::Absent);

@@ -1,7 +1,9 @@
-//! Clients with several kinds of data, which know what each answer must be.
+//! Runs test clients that write several Redis data types, and that check every reply against the
+//! expected one.
 //!
-//! Each key has one writer, and each write returns how many writes the key has had. So the next
-//! answer shows a write that was lost or applied twice. A failed write may or may not count.
+//! Each key has one writer, and the reply to each write shows how many writes the key has had. So
+//! if a write is lost or applied twice, the next reply reveals it. A failed write may or may not
+//! have been applied.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -13,12 +15,12 @@ use redis::{Connection, FromRedisValue, Pipeline, Value, cmd, pipe};
 use crate::client::connect;
 use crate::{Tally, wait_for};
 
-/// The length of the long list.
+/// The length of the one very long list that the clients write to.
 pub const LIST_LENGTH: u64 = 1_000_000;
-/// Elements of that list in one request.
+/// How many elements of the long list one request writes or reads.
 const PAGE: u64 = 10_000;
-/// The number of keys of each other kind. It is large enough that every hash range that moves in a
-/// rescale has some of them.
+/// The number of keys for each kind of data except the long list. It is large enough that every
+/// hash range that moves in a rescale contains some of the keys.
 const KEYS: usize = 16;
 const REQUEST_INTERVAL: Duration = Duration::from_millis(40);
 /// The timeout of a blocking read. An element arrives about every second, so after this time the
@@ -32,14 +34,14 @@ enum Kind {
     Counter,
     ExpiringHash,
     Transaction,
-    /// A list with a blocked client, which moves each element to a second list.
+    /// A list on which a client blocks. That client moves each new element to a second list.
     Queue,
     Stream,
     LongList,
 }
 
-/// Fills the long list, calls `started`, and keeps writing until `ended` is set. Fails on a wrong
-/// answer.
+/// Fills the long list under the key `list`, calls `started`, and then writes all kinds of data
+/// until `ended` is set. Fails on a wrong reply.
 pub fn mixed_load(
     targets: &[String],
     list: &str,
@@ -111,7 +113,8 @@ impl Kind {
             Self::ExpiringHash => {
                 request.atomic().hincr(key, "count", 1).ttl(key);
                 request.expire(key, 3600).ignore();
-                // This hash expires between two writes.
+                // Also write a second hash, with a TTL so short that it expires before the next
+                // write.
                 request.hset(&second, "count", count).ignore();
                 request.pexpire(&second, 500).ignore()
             }
@@ -132,7 +135,8 @@ impl Kind {
         request
     }
 
-    /// The number of writes that the answers show; `None` if they contradict each other.
+    /// Derives from the replies to one `request` how many writes the key has had. Returns `None` if
+    /// the replies contradict each other.
     fn count(self, answers: &[Value]) -> Option<u64> {
         let number = |at: usize| {
             let answer = answers.get(at)?;
@@ -158,16 +162,18 @@ struct Client<'a> {
     targets: &'a [String],
     target: usize,
     connection: Option<Connection>,
-    /// Attempts with an unknown outcome.
+    /// The number of failed attempts, which may or may not have been executed.
     errors: u64,
     tally: Tally,
 }
 
 impl Client<'_> {
     fn write(mut self, kind: Kind, keys: &[String], ended: &AtomicBool) -> Result<Tally> {
-        // For each key: its last count, and the failed attempts since then.
+        // For each key: the number of writes that the last reply showed, and the number of failed
+        // attempts since then.
         let mut counts = vec![(0, 0); keys.len()];
-        // One more round after the end checks the last writes.
+        // Run one more round after `ended` is set, because only a later reply can confirm the last
+        // writes.
         let mut is_last = false;
         while !is_last {
             is_last = ended.load(Ordering::Relaxed);
@@ -222,9 +228,9 @@ impl Client<'_> {
             .cmd("BLMOVE")
             .arg((key, second_key(key), "LEFT", "RIGHT", BLOCK_TIMEOUT_SECONDS));
         while !ended.load(Ordering::Relaxed) {
-            // A timeout alone proves nothing: on a busy machine the writer may have pushed nothing,
-            // or one element just after the timeout. So only two or more waiting elements count as
-            // a missed wake-up.
+            // Count a missed wake-up only if two or more elements are waiting. A timeout alone
+            // proves nothing, because on a busy machine the writer may have pushed nothing, or one
+            // element just after the timeout.
             if self.ask(&request) == Some((Value::Nil,))
                 && self.ask(pipe().llen(key)) > Some((1_u64,))
             {

@@ -1,4 +1,5 @@
-//! A recorded load, and the check of the data that a ring holds afterwards.
+//! Runs test clients that record their operations while faults are injected, and checks the ring's
+//! data against those records afterwards.
 //!
 //! ```text
 //!   writers --operations, with what became of each--> History --+
@@ -6,15 +7,14 @@
 //!   backups meanwhile: the keys as their snapshots have them  --+
 //! ```
 //!
-//! An operation that timed out, or was answered with an error, may have
-//! happened: the check allows both. The check rejects: an acknowledged
-//! write that is gone, a write that happened twice, a write that no client sent, and
-//! racks that differ.
+//! An operation that timed out or got an error may or may not have been applied, and the check
+//! allows both. The check rejects an acknowledged write that is gone, a write that was applied
+//! twice, a write that no client sent, and racks that differ.
 //!
-//! A ring with leaders (one order) also gets [`heavy_requests()`], and a [`race()`] of clients for
-//! shared keys, whose history must be linearizable. [`check_status`] compares the condition
-//! `Available` with the results of [`probe_tokens`]. A ring that is rescaled gets the
-//! [`mixed_load`].
+//! A ring with leader-based replication is also tested with [`heavy_requests()`] and with
+//! [`race()`]. In the race, clients compete for shared keys, and their history must be
+//! linearizable. [`check_status`] compares the condition `Available` with the results of
+//! [`probe_tokens`]. A ring that is rescaled is tested with [`mixed_load`].
 
 mod backup;
 mod check;
@@ -40,5 +40,6 @@ pub use status_samples::{StatusSample, sample_status};
 pub use token_probes::{ProbeWrite, probe_tokens};
 pub use writers::{Rate, read_state, write};
 
-/// The key prefix of probes and heavy requests, which no history records.
+/// The key prefix of the test clients that record no history: `probe_tokens` and `heavy_requests`.
+/// The checks ignore such keys.
 const UNRECORDED: &str = "unrecorded:";

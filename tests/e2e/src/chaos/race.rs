@@ -1,6 +1,6 @@
-//! Clients in all racks that compete for the same locks, counters and values at `DC_QUORUM`. The
-//! linearizability checker in `tests/checker` decides whether a single Redis could have given their
-//! answers.
+//! Tests linearizability with a "race": clients in all racks compete for the same locks, counters
+//! and values at `DC_QUORUM`. The checker in `tests/checker` then decides whether a single Redis
+//! could have given the same replies.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -24,16 +24,17 @@ use crate::wait_for;
 /// The prefix of all keys of a race.
 pub(super) const KEY_PREFIX: &str = "race:";
 const CLIENTS_PER_TARGET: usize = 2;
-/// All clients send a request for the same key at the start of each tick, so that they collide.
+/// The length of a tick. At the start of each tick, all clients send a request for the same key, so
+/// that the requests collide.
 const TICK_INTERVAL_MS: u64 = 40;
 /// The clients move to new keys after this many ticks, because the checker's memory grows with the
 /// square of the number of operations on a key.
 const TICKS_PER_KEY: u64 = 200;
 const ERROR_BACKOFF: Duration = Duration::from_millis(200);
-/// The time limit for the last read of one key.
+/// The timeout for the final read of one key, after the clients have stopped writing.
 const FINAL_READ_TIMEOUT: Duration = Duration::from_mins(1);
-/// The minimum number of answers for each client. With fewer, the verdict would say nothing about
-/// that client's rack.
+/// The minimum number of replies that each client must get. With fewer, a successful check would
+/// say nothing about that client's rack.
 const LEAST_ANSWERS: usize = 50;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,7 +47,8 @@ enum Verb {
     Incr,
 }
 
-/// One line of the checker's input. Times are microseconds since 1970.
+/// One recorded operation, which is one line of the linearizability checker's input. Times are
+/// microseconds since 1970.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Attempt {
     history: String,
@@ -55,21 +57,22 @@ struct Attempt {
     op: Verb,
     arg: Option<String>,
     call: u64,
-    /// Absent if the outcome is unknown.
+    /// When the reply arrived; `None` if the outcome is unknown.
     #[serde(rename = "return")]
     returned: Option<u64>,
     result: Option<String>,
 }
 
-/// All operations of a race.
+/// All operations that the competing clients have recorded, for the linearizability check.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RaceHistory {
     clients: usize,
     attempts: Vec<Attempt>,
 }
 
-/// Runs the race until `ended` is set. Then each client reads the keys that it used, so that a lost
-/// write is detected even on a key that the race has stopped using.
+/// Lets clients compete for the same keys until `ended` is set, and returns their history. At the
+/// end, each client reads all keys that it has used. This detects a lost write even on a key that
+/// the clients stopped using earlier.
 pub fn race(
     targets: &[String],
     binding: Option<&Binding>,
@@ -134,8 +137,8 @@ impl Racer<'_> {
                 ),
             };
             let verb = *random.pick(verbs);
-            // No two writes have the same value. The value is a number, because the code that
-            // checks backups expects numbers.
+            // Give each write a unique value. Make it a number, because the code that checks
+            // backups expects numbers.
             let value = (tick - first) * 1000 + self.number as u64;
             let arg = (!matches!(verb, Verb::Get | Verb::Incr)).then(|| value.to_string());
             match self.attempt(&key, verb, arg) {
@@ -196,7 +199,7 @@ fn connect_at_quorum(
     Ok(connection)
 }
 
-/// Returns the answer in the checker's form.
+/// Sends one command, and returns its reply in the form that the linearizability checker expects.
 fn execute(
     connection: &mut dyn ConnectionLike,
     key: &str,
@@ -221,8 +224,9 @@ fn execute(
 }
 
 impl RaceHistory {
-    /// A power cut may undo writes that clients have seen. So the keys that were in use at that
-    /// time are checked only up to the last fsync.
+    /// Removes from the history what a power cut may have undone, including writes that clients
+    /// have seen. The keys that were in use during the power cut are then checked only up to the
+    /// last fsync.
     pub fn allow_loss(&mut self, of: Unsynced) {
         let (from, to) = (of.from * 1000, (of.to + 1) * 1000);
         let is_late = |attempt: &Attempt| attempt.returned.is_some_and(|at| at >= from);
@@ -240,7 +244,7 @@ impl RaceHistory {
         }
     }
 
-    /// The longest time in which no client got an answer.
+    /// The longest time in which no client got a reply.
     pub fn longest_stall(&self) -> Duration {
         let answers = self.attempts.iter().filter_map(|it| it.returned);
         let mut answers: Vec<u64> = answers.collect();
@@ -249,7 +253,7 @@ impl RaceHistory {
         Duration::from_micros(stalls.max().unwrap_or_default())
     }
 
-    /// The time from a moment to the first answer after it.
+    /// The time from `moment` until the first reply after it.
     pub fn wait_after(&self, moment: jiff::Timestamp) -> Option<Duration> {
         let moment = u64::try_from(moment.as_microsecond()).ok()?;
         self.attempts

@@ -1,16 +1,16 @@
 //! Random numbers that are reproducible from a seed.
 
-/// A generator: splitmix64, by Sebastiano Vigna (public domain).
+/// A pseudo-random number generator: splitmix64, by Sebastiano Vigna (public domain).
 #[derive(Clone, Debug)]
 pub struct ChaosRandom(u64);
 
 impl ChaosRandom {
-    /// The generator of a seed.
+    /// Creates a generator from a seed.
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// The next number.
+    /// Returns the next random number.
     pub fn number(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;

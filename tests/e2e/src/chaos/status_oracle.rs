@@ -1,23 +1,26 @@
 //! Checks the condition `Available` against the outcomes of clients' writes.
 //!
-//! - If a token refuses all writes for ten seconds, the condition is not `True` for all that time.
-//! - If no write fails, the condition is not `False`.
+//! - If a token refuses all writes for ten seconds, the condition must not stay `True` for all
+//!   that time.
+//! - If no write fails, the condition must not be `False`.
 //!
-//! The status cannot change while the operator or the API server is down. So only those periods are
-//! checked in which the samples have no gap and the operator keeps renewing its lease.
+//! The status cannot change while the operator or the API server is down. So the check covers only
+//! periods in which both were up. In such a period, the status samples have no gap, and the
+//! operator keeps renewing its Lease.
 
 use std::collections::BTreeSet;
 
 use super::status_samples::StatusSample;
 use super::token_probes::ProbeWrite;
 
-/// How long the status may differ from what clients see.
+/// How long the ring's status may lag behind what clients see.
 const STATUS_LAG_THRESHOLD_MS: u64 = 10_000;
-/// The longest time from a renewal of the lease to the sample that shows the next renewal. After a
-/// longer gap, the operator counts as having been down.
+/// The longest time from one renewal of the operator's leader election Lease until a sample shows
+/// the next renewal. After a longer gap, the operator counts as having been down.
 const LEASE_GAP_THRESHOLD_MS: u64 = 5000;
 
-/// Returns a description of each violation. `samples` must be sorted by time.
+/// Compares the sampled condition `Available` with the outcomes of `writes`, and returns a
+/// description of each violation. `samples` must be sorted by time.
 pub fn check_status(writes: &[ProbeWrite], samples: &[StatusSample]) -> Vec<String> {
     let outages = outages(writes);
     let fails_between = |from, to| {
@@ -45,11 +48,11 @@ pub fn check_status(writes: &[ProbeWrite], samples: &[StatusSample]) -> Vec<Stri
                     format!("token {token} refused all writes from {begin} to {end}, and Available was True from {from} to {to}")
                 }));
             } else if first.available == "False" {
-                // An operator that has just come back finds a stale status, and is given
-                // `STATUS_LAG_THRESHOLD_MS` to correct it.
+                // Give an operator that has just come back `STATUS_LAG_THRESHOLD_MS` to correct the
+                // condition, because it may have found a stale `False`.
                 let is_own = index > 0 || from + STATUS_LAG_THRESHOLD_MS <= to;
-                // Terminating pods still serve for a moment, so the failed writes may also come
-                // after the condition turns `False`.
+                // Also accept writes that fail only after the condition has turned `False`, because
+                // terminating pods still serve for a moment.
                 if is_own
                     && !fails_between(
                         to.saturating_sub(STATUS_LAG_THRESHOLD_MS),
@@ -95,7 +98,8 @@ mod tests {
 
     use super::*;
 
-    /// A minute in which token 1 fails in these seconds, and token 2 never fails.
+    /// Builds one minute of test writes. Token 1 fails in the seconds in `failing`, and token 2
+    /// never fails.
     fn writes(failing: &Range<u64>) -> Vec<ProbeWrite> {
         let write = |second: u64, token| ProbeWrite {
             token,
@@ -108,7 +112,8 @@ mod tests {
             .collect()
     }
 
-    /// A minute in which the condition has `value` in these seconds, and is `True` otherwise.
+    /// Builds one minute of status samples. The condition has `value` in the seconds in `during`,
+    /// and is `True` otherwise.
     fn samples(value: &str, during: &Range<u64>) -> Vec<StatusSample> {
         let sample = |second: u64| StatusSample {
             at: second * 1000,

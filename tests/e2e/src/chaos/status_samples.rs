@@ -1,4 +1,5 @@
-//! A record of the condition `Available`, and of whether an operator could keep it up to date.
+//! Samples a ring's condition `Available` periodically. Each sample also shows whether an operator
+//! was running to keep the condition up to date.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
@@ -13,14 +14,14 @@ use crate::{TestCluster, TestRing};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The condition at one time. Times are milliseconds since 1970.
+/// One sample of the ring's condition `Available`. Times are milliseconds since 1970.
 #[derive(Clone, Debug)]
 pub struct StatusSample {
     pub(super) at: u64,
     /// `True`, `False`, `Unknown`, or empty.
     pub(super) available: String,
     pub(super) message: String,
-    /// When the operator last renewed its lease.
+    /// When the operator last renewed its leader election Lease.
     pub(super) renewed: u64,
 }
 
@@ -33,7 +34,8 @@ pub fn sample_status<T>(
 ) -> (T, Vec<StatusSample>) {
     let mut samples = Vec::new();
     let outcome = thread::scope(|scope| {
-        // The sender is dropped on a panic too, so the sampler always ends.
+        // Stop the sampling thread by dropping this sender, because that also happens if `work`
+        // panics.
         let (_working, done) = mpsc::channel::<()>();
         let samples = &mut samples;
         scope.spawn(move || {

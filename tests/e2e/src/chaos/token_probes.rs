@@ -1,4 +1,5 @@
-//! Small writes to every token through every rack, which show when clients were served.
+//! Measures availability with small writes to every token through every rack. Their outcomes show
+//! when clients were served.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
@@ -22,7 +23,7 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct ProbeWrite {
     pub(super) token: u32,
-    /// Milliseconds since 1970.
+    /// When the write began, in milliseconds since 1970.
     pub(super) begun: u64,
     pub(super) ended: u64,
     pub(super) failed: bool,
@@ -45,7 +46,7 @@ pub fn probe_tokens(
         while !ended.load(Ordering::Relaxed) {
             let begun = now();
             connection = set(connection, target, key).ok();
-            // The receiver outlives the threads.
+            // Ignore the result: sending cannot fail, because the receiver outlives the threads.
             let _ = sender.send(ProbeWrite {
                 token,
                 begun,

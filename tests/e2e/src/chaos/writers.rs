@@ -1,4 +1,5 @@
-//! The writers of a recorded load, and the reader of the resulting data.
+//! Runs test clients that write to a ring and record each operation, and reads the resulting data
+//! back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -13,14 +14,14 @@ use super::history::{History, Operation, OperationEffect, OperationOutcome, Rack
 use super::random::ChaosRandom;
 use crate::client::{connect, once_routed};
 
-/// Keys that all writers share, of each kind.
+/// How many keys of each data type all writers share.
 const SHARED_KEYS: u64 = 16;
 /// How many writes a writer sends to one of its own lists or values before it moves to a new key.
 const OWN_KEY_WRITES: u64 = 200;
 /// How many keys one pipeline asks for.
 const BATCH: usize = 200;
 
-/// The write rate of a load.
+/// How fast the test clients write.
 #[derive(Clone, Copy, Debug)]
 pub struct Rate {
     /// The number of concurrent writers.
@@ -54,8 +55,8 @@ pub fn write(targets: &[String], seed: u64, rate: Rate, ended: &AtomicBool) -> H
     }
 }
 
-/// The start of the load by two clocks: wall time for other machines, monotonic time for
-/// durations.
+/// The time at which the test clients started, by two clocks. Wall time can be compared with other
+/// machines, and monotonic time measures durations.
 #[derive(Clone, Copy)]
 pub(super) struct Begin {
     since_1970: Duration,
@@ -84,16 +85,16 @@ struct Writer<'a> {
     connection: Option<Connection>,
     random: ChaosRandom,
     begin: Begin,
-    /// The next element that no operation has used yet.
+    /// A counter that all writers share, from which each operation takes a unique value.
     elements: &'a AtomicU64,
     list: OwnKey,
     register: OwnKey,
     done: Vec<Operation>,
 }
 
-/// A key with one writer. After an operation with an unknown outcome, the writer abandons the key.
-/// That operation may still be applied later, through another coordinator, and the ring does not
-/// guarantee the order of two concurrent writes to one key.
+/// A key that only one writer uses. After an operation with an unknown outcome, the writer switches
+/// to a new key. The reason is that another node may still apply that operation later, and the ring
+/// does not guarantee the order of two concurrent writes to one key.
 #[derive(Default)]
 struct OwnKey {
     number: u64,
@@ -232,8 +233,8 @@ fn execute(connection: &mut Connection, key: &str, what: OperationEffect) -> Red
     }
 }
 
-/// Reads the keys of a history as one rack has them. The rack must be serving, and must answer
-/// reads from its own data, as at `DC_ONE`.
+/// Reads all keys that `history` has written from the rack at `target`. The rack must be serving,
+/// and must answer reads from its own data, as at `DC_ONE`.
 pub fn read_state(target: &str, history: &History) -> Result<RackData> {
     let mut connection = once_routed(target, connect)?;
     let mut kinds: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! The proxy that injects the faults into each request.
+//! Implements an HTTP proxy that injects faults into the operator's requests to the API server.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read, Write as _};
@@ -21,11 +21,12 @@ const LOST_IN: u64 = 5;
 const HANG_DURATION: Duration = Duration::from_secs(2);
 /// How long a watch with an injected fault lasts before it expires.
 const WATCH_DURATION: Duration = Duration::from_secs(5);
-/// How long an operator sees a stale spec, counted from its first list request.
+/// How long the proxy shows a restarted operator a stale spec, counted from that operator's first
+/// list request.
 const STALE_SPEC_DURATION: Duration = Duration::from_secs(3);
 /// How long the restarted operator may take to send that first list request.
 const FIRST_LIST_TIMEOUT: Duration = Duration::from_mins(1);
-/// The maximum size of a request's head, in bytes.
+/// The maximum size of an HTTP request line with its headers, in bytes.
 const HEAD_LIMIT: usize = 64 * 1024;
 /// The `410 Gone` event, which tells a watcher to list everything again.
 const GONE: &str = r#"{"type":"ERROR","object":{"kind":"Status","apiVersion":"v1","status":"Failure","code":410,"reason":"Expired","message":"too old resource version"}}"#;
@@ -43,15 +44,15 @@ struct ProxyState {
     seen: Trouble,
     /// For each list request: how often it was sent, and its first non-empty response.
     lists: BTreeMap<String, (u64, Option<Vec<u8>>)>,
-    /// The operator that last got the lease.
+    /// The number of the operator that last acquired or renewed the leader election Lease.
     leader: Option<usize>,
     /// The operator that was frozen with SIGSTOP, and whether it still is.
     halted: Option<(usize, bool)>,
-    /// Until when an operator sees a stale specification.
+    /// The time until which the proxy shows the operator a stale spec.
     older_until: Option<Instant>,
 }
 
-/// The fault for one request.
+/// What the proxy does with one request.
 #[derive(Debug)]
 enum Fate {
     Pass,
@@ -65,14 +66,14 @@ enum Fate {
     Kill,
     /// The watch gets a `410 Gone` event, which says that its resource version is too old.
     Gone,
-    /// A watch that loses events and then expires.
+    /// The proxy drops some events of the watch, and then lets the watch expire.
     Lossy,
     /// The request gets this stale response.
     Older(Vec<u8>),
     /// The request is forwarded after this delay.
     Late(Duration),
-    /// The request is forwarded after this signal has been sent to this operator, to freeze or
-    /// resume it.
+    /// The proxy first sends this signal to the operator with this number, to freeze or resume it.
+    /// Then it forwards the request.
     After(usize, Signal),
 }
 
@@ -97,7 +98,7 @@ impl Request {
         Ok(Some(Self { head, body }))
     }
 
-    /// Method and path.
+    /// The HTTP request line, with the method and the path.
     fn line(&self) -> &str {
         self.head.lines().next().unwrap_or_default()
     }
@@ -127,8 +128,8 @@ impl Request {
         deletes || self.is_about("eviction")
     }
 
-    /// The request's head, rewritten so that the server sends an unchunked response and then closes
-    /// the connection.
+    /// The request line and headers, rewritten so that the server sends an unchunked response and
+    /// then closes the connection.
     fn closing_head(&self) -> String {
         let mut lines = self.head.trim_end().lines();
         let first = lines.next().unwrap_or_default();
@@ -145,7 +146,7 @@ impl Request {
     }
 }
 
-/// Everything before the body, with the empty line at its end.
+/// Reads the first line and the headers of an HTTP message, including the empty line after them.
 fn read_head(from: &mut BufReader<TcpStream>) -> Result<Option<String>> {
     let mut head = String::new();
     loop {
@@ -196,7 +197,7 @@ impl Proxy {
             for client in listener.incoming().flatten() {
                 let proxy = Arc::clone(&proxy);
                 thread::spawn(move || {
-                    // A client that has gone or was killed is not an error.
+                    // Ignore errors, because the operator may have disconnected or been killed.
                     let _ = proxy.exchange(operator, client);
                 });
             }
@@ -274,9 +275,9 @@ impl Proxy {
         Ok(client.shutdown(Shutdown::Both)?)
     }
 
-    /// Forwards a watch and drops some of its events, but no events of the rings'
-    /// resources, which hold the users' intent. The watch expires soon, because only a
-    /// new list reveals the losses.
+    /// Forwards a watch, and drops some of its events. Events of the rings' own resources are never
+    /// dropped, because they carry the user's changes. The proxy lets the watch expire soon,
+    /// because the operator learns of the dropped changes only from a new list.
     fn pass_some(&self, request: &Request, mut client: TcpStream) -> Result<()> {
         let begun = Instant::now();
         let upstream = self.send(request)?;
@@ -377,8 +378,9 @@ impl ProxyState {
                 Fate::Pass
             }
             None if request.deletes_a_pod() => {
-                // The ring's other nodes have the new spec by now, so start showing the old spec to
-                // the restarted operator.
+                // The first pod deletion shows that the rolling restart has begun, and that the
+                // ring's other nodes have the new spec. So from here on, show the restarted
+                // operator the old spec.
                 self.older_until = Some(now + FIRST_LIST_TIMEOUT);
                 Fate::Kill
             }

@@ -1,5 +1,5 @@
-//! Runs the applications of `tests/applications` against a ring's Service while the leaders are
-//! killed. The results are the table of frameworks in `docs/reference/clients.md`.
+//! Tests that the applications in `tests/applications` keep working with a ring while its leaders
+//! are killed. The table of frameworks in `docs/reference/clients.md` shows the results.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
@@ -20,7 +20,8 @@ use serde_json::{Value, json};
 
 /// The timeout for a ring to elect its leaders and get all replicas in sync.
 const SETTLE_TIMEOUT: Duration = Duration::from_mins(2);
-/// The time limit for each half of an application's work.
+/// The time limit for each half of an application's work. Each application pauses halfway, so that
+/// the test can kill the leaders during the second half.
 const WORK_TIMEOUT: Duration = Duration::from_mins(5);
 /// How long the applications work on their second half before the leaders are killed.
 const KILL_DELAY: Duration = Duration::from_millis(500);
@@ -29,15 +30,17 @@ const PAGE: &str = "docs/reference/clients.md";
 const TABLE_BEGIN: &str = "<!-- frameworks: begin -->\n";
 const TABLE_END: &str = "<!-- frameworks: end -->\n";
 
-/// An application, and the entries of the manual's table that it verifies.
+/// A test application for one framework, with that framework's entries in the manual's table of
+/// frameworks.
 struct Application {
     folder: &'static str,
     framework: &'static str,
-    /// Its requirements with one node in each rack.
+    /// What the framework needs in order to work on a ring with one node in each rack.
     one_node: &'static str,
-    /// Its requirements with several nodes in each rack.
+    /// What the framework needs in order to work on a ring with several nodes in each rack.
     several_nodes: &'static str,
-    /// Its requirements with Kvrocks. They come from a run by hand, which these tests do not repeat.
+    /// What the framework needs in order to work with Kvrocks. This entry comes from a manual test,
+    /// which these tests do not repeat.
     kvrocks: &'static str,
 }
 
@@ -199,7 +202,8 @@ pub fn manifest(nodes_per_rack: usize) -> Value {
     })
 }
 
-/// Runs the applications in parallel on a new ring, and returns their rows of the table.
+/// Runs the applications in parallel on a new ring, and returns their rows for the manual's table
+/// of frameworks.
 fn try_applications(name: &str, nodes: usize) -> Result<Vec<String>> {
     let begin = Instant::now();
     let reached = |step: &str| println!("{name}: {step} after {} s", begin.elapsed().as_secs());
@@ -221,8 +225,8 @@ fn try_applications(name: &str, nodes: usize) -> Result<Vec<String>> {
     // Kill the leader of every token, because an application's keys may all be on one token.
     let leaders = wait_primaries(&ring, nodes, SETTLE_TIMEOUT)?;
     let uids = ring.pod_uids()?;
-    // Look up the processes first, because the lookup can take longer than an application's
-    // remaining work.
+    // Find the leaders' process IDs before the applications resume, because the lookup can take
+    // longer than an application's remaining work.
     let mut victims = Vec::new();
     for leader in &leaders {
         // Kill the engine as well as the store. An engine that saw its store die would return
@@ -285,8 +289,8 @@ pub fn install(folder: &str) -> Result<()> {
     Ok(())
 }
 
-/// An application's processes, which are killed when this is dropped. The first failure is kept for
-/// [`Running::finish`], so that the other applications can continue.
+/// A running application, whose processes are killed when this value is dropped. Its first failure
+/// is only reported by [`Running::finish`], so that the other applications can continue.
 pub struct Running {
     folder: &'static str,
     child: Child,
@@ -328,7 +332,8 @@ impl Running {
         String::from_utf8_lossy(&fs::read(&self.log).unwrap_or_default()).into_owned()
     }
 
-    /// The rest of the first line that begins with this word.
+    /// Finds the first line of the application's output that begins with `word`, and returns the
+    /// rest of that line.
     fn line(&self, word: &str) -> Option<String> {
         let output = self.output();
         let rest = output.lines().find_map(|line| line.strip_prefix(word))?;
@@ -365,7 +370,8 @@ impl Running {
         }
     }
 
-    /// Lets the application run to completion, and returns its versions.
+    /// Lets the application run to completion, and returns the versions of the libraries that it
+    /// used.
     pub fn finish(mut self) -> Result<String> {
         self.resume();
         let ended = match self.failure.take() {
@@ -388,7 +394,8 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // The process group is already empty if the application has exited normally.
+        // Ignore errors, because the process group is already empty if the application has exited
+        // normally.
         let _ = kill_process_group(Pid::from_child(&self.child), Signal::KILL);
         let _ = self.child.wait();
     }

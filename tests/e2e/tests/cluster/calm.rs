@@ -1,5 +1,5 @@
-//! Everyday mistakes on a serving ring: each heals or is reported, without a false
-//! alarm.
+//! Tests that the operator repairs or reports everyday user mistakes on a serving ring, without
+//! raising a false alarm.
 
 use std::time::Duration;
 
@@ -55,8 +55,8 @@ fn a_ring_that_loses_its_resource_or_certificates_alarms_nobody() -> Result<()> 
         ])?;
         TestRing::small(cluster, namespace, "ring", &RACKS, "Volume")?;
         is_whole_without(ring, &alarms)?;
-        // kubectl becomes the owner of this field, so the operator's server-side apply cannot
-        // remove it.
+        // Put a field into the status with kubectl. kubectl then owns that field, so the operator's
+        // server-side apply cannot remove it.
         let edit = r#"--patch={"status":{"refresh":{"last":"2026-01-01T00:00:00Z"}}}"#;
         namespace.kubectl(&[
             "patch",
@@ -128,7 +128,8 @@ fn wrong_seeds_and_schedules_are_named_and_no_write_is_doubled() -> Result<()> {
         let drawn =
             namespace.kubectl(&[&["exec", PODS[0], "-c", "store", "--"], &incr[..]].concat())?;
         ensure!(drawn.split_whitespace().eq(["1", "2", "3"]), "{drawn}");
-        // At DC_ONE, the answers do not wait for the other rack.
+        // Wait until the racks are in sync, because at DC_ONE a write is acknowledged before the
+        // other rack has it.
         data::in_sync(ring)?;
         ensure!(ring.redis_cli(PODS[1], &["GET", "n"])? == "3");
 

@@ -1,4 +1,4 @@
-//! Changes while a ring serves: settings, operator upgrades, manual edits, racks that
+//! Tests changes to a serving ring: new settings, operator upgrades, manual edits, and racks that
 //! cannot run.
 
 use std::collections::BTreeSet;
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 /// The time limit for rolling a change through all six nodes.
 const ROLL_TIMEOUT: Duration = Duration::from_mins(5);
-/// The time limit for repairing manual damage.
+/// The time limit for the operator to repair objects that a test has edited or deleted by hand.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
@@ -59,8 +59,8 @@ fn setting_that_needs_a_restart_rolls_one_pod_at_a_time() -> Result<()> {
     assert!(saw_one_leave, "no node has left the endpoints");
     assert_eq!((wrote.failed, wrote.lost), (0, 0), "{:?}", wrote.examples);
     if !test_tier::is_long() {
-        // The setting stays for later tests: applying the example again does not remove a field
-        // that only a patch has set.
+        // A short run skips the second rolling restart, so the setting stays for later tests.
+        // Applying the example again does not remove a field that only a patch has set.
         return Ok(());
     }
     let back = r#"[{"op":"remove","path":"/spec/dynomite/settings"}]"#;
@@ -78,7 +78,8 @@ fn setting_that_needs_a_restart_rolls_one_pod_at_a_time() -> Result<()> {
 
 #[test]
 fn nodes_grow_in_place_and_their_stores_follow() -> Result<()> {
-    /// 65 % of 320 MiB, rounded as the planner does: it divides by 100 first.
+    /// The expected `maxmemory`: 65 % of 320 MiB. It divides by 100 first, to round as the operator
+    /// does.
     const MAX_MEMORY: u64 = 320 * 1024 * 1024 / 100 * 65;
     let fixture = SharedRing::get()?;
     let ring = fixture.ring()?;
@@ -166,8 +167,8 @@ fn more_than_any_node_has_is_told_and_reverting_heals() -> Result<()> {
 #[test]
 fn volumes_grow_without_a_restart_and_a_restart_can_be_asked_for() -> Result<()> {
     let fixture = SharedRing::get()?;
-    // Use a separate ring, because volumes cannot shrink back to the size of the shared ring's
-    // example.
+    // Use a separate ring, because this test grows the volumes. The shared ring's volumes could not
+    // shrink back for later tests.
     let namespace = Namespace::create(&fixture.cluster, "e2e-volumes")?;
     let text = open_example("three-zones.yaml")?.replace("nodesPerRack: 2", "nodesPerRack: 1");
     let ring = TestRing::manifest(&fixture.cluster, &namespace, &text)?;
@@ -242,7 +243,8 @@ fn volumes_grow_without_a_restart_and_a_restart_can_be_asked_for() -> Result<()>
     Ok(())
 }
 
-/// An added rack copies the data of the other racks, and a removed rack leaves no trace in them.
+/// Checks that an added rack copies the data of the other racks, and that a removed rack leaves no
+/// trace in them.
 fn racks_come_and_go(ring: &TestRing) -> Result<()> {
     const NEW: &str = "ring-dc1-d-0";
     ring.wait_settled(3, ROLL_TIMEOUT)?;
@@ -336,8 +338,8 @@ fn setting_with_a_typo_is_told_and_costs_nothing() -> Result<()> {
     for word in ["maxmemory-polcy", "hz", "take it out"] {
         ring.wait_unready("SettingRefused", word, REPAIR_TIMEOUT)?;
     }
-    // A change that would roll every pod, with a typo in an engine setting, which the
-    // operator can check.
+    // Misspell an engine setting. A valid setting would restart every pod, but the operator must
+    // detect the typo and refuse the change.
     ring.patch(&json!({"spec": {"dynomite": {"settings": {"max_mgs": "300000"}}}}))?;
     ring.wait_unready("SettingRefused", "max_mgs", REPAIR_TIMEOUT)?;
     ring.crash_store(victim)?;
@@ -379,8 +381,8 @@ fn upgrade_of_the_operator_restarts_no_ring_pod() -> Result<()> {
     })?;
     let image = fixture.operator.pods()?[0]["spec"]["containers"][0]["image"].clone();
     assert_eq!(image, next, "the operator itself is another one");
-    // The new operator reconciles the ring, finds that an older release created its pods, and waits
-    // for approval.
+    // The new operator must notice that an older release created the ring's pods, and must wait for
+    // approval before it replaces them.
     wait_for(
         "the new operator to have looked",
         Duration::from_mins(1),
@@ -405,8 +407,8 @@ fn another_name_of_the_operators_image() -> Result<String> {
         .context("the image's tag is dev")?;
     let archive = variable("DYNOMITE_E2E_OPERATOR_ARCHIVE")?;
     let next = format!("{name}:nxt");
-    // Replace the name directly in the archive's index. That is safe because the new name has the
-    // same length.
+    // Rename the image by overwriting the bytes of its name in the tar archive. That keeps the
+    // archive valid, because the new name has the same length.
     let (old, new) = (image.as_bytes(), next.as_bytes());
     let mut bytes = fs::read(&archive).with_context(|| archive.clone())?;
     let mut at = 0;
@@ -472,7 +474,7 @@ fn wrong_manual_changes_are_undone() -> Result<()> {
 
 #[test]
 fn settled_operator_asks_the_api_server_for_nothing() -> Result<()> {
-    /// How long the operator is watched.
+    /// How long the operator's requests to the API server are observed.
     const WINDOW: Duration = Duration::from_mins(1);
     let fixture = SharedRing::get()?;
     let ring = fixture.ring()?;
@@ -495,8 +497,8 @@ fn settled_operator_asks_the_api_server_for_nothing() -> Result<()> {
     )?;
     let (mut leaders, mut begin, mut from) = (None, Instant::now(), 0);
     wait_for("the window to pass", WINDOW * 5, || {
-        // Half a minute after a start, leadership moves to the preferred rack, and the operator
-        // must write that into the status. So restart the window whenever a leader changes.
+        // Restart the observation whenever a leader changes. Half a minute after a ring starts,
+        // leadership moves to the preferred rack, and the operator must write that into the status.
         let tokens = ring.get()?["status"]["tokens"].take();
         let tokens = tokens.as_array().into_iter().flatten();
         let present = Some(tokens.map(|it| it["leader"].clone()).collect::<Vec<_>>());
@@ -518,7 +520,8 @@ fn settled_operator_asks_the_api_server_for_nothing() -> Result<()> {
         };
         let user = event["user"]["username"].as_str().unwrap_or_default();
         let namespace = event["objectRef"]["namespace"].as_str().unwrap_or_default();
-        // The previous job's ring may still be being deleted.
+        // Ignore other tests' namespaces, because the operator may still be deleting an earlier
+        // test's ring.
         let is_foreign = namespace.starts_with("e2e-") && namespace != NAMESPACE;
         if is_foreign || !user.starts_with("system:serviceaccount:dynomite-system:") {
             continue;
@@ -528,8 +531,8 @@ fn settled_operator_asks_the_api_server_for_nothing() -> Result<()> {
         match (verb, resource) {
             ("watch", _) => {}
             (_, "leases") => leases += 1,
-            // The operator does not watch Secrets. It reads each by name, and then not again for
-            // minutes.
+            // Allow one read of each Secret and NetworkPolicy. The operator does not watch Secrets,
+            // but reads each by name every few minutes.
             ("get", "secrets" | "networkpolicies")
                 if secrets.insert(event["requestURI"].to_string()) => {}
             _ => asked.push(format!("{verb} {}", event["requestURI"])),

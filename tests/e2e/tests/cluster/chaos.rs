@@ -1,13 +1,13 @@
-//! Injects random faults under a recorded load. No acknowledged write may be lost or applied twice,
-//! and the racks must end up with the same data.
+//! Tests a ring under random faults, while clients write to it and record their operations. No
+//! acknowledged write may be lost or applied twice, and the racks must end up with the same data.
 //!
 //! `cargo xtask chaos --minutes N --seed S` runs the test for longer, or repeats a run. Only one
-//! fault is injected at a time: a quorum is two of three racks, so nothing is guaranteed for two
-//! simultaneous faults. Meanwhile a backup is taken every minute. Each Completed backup must hold a
-//! state that existed, and one of them is restored at the end.
+//! fault is injected at a time, because a quorum of two out of three racks cannot survive two
+//! simultaneous faults. Meanwhile a backup is taken every minute. Each completed backup must hold a
+//! state that existed while it was taken. One of the backups is restored at the end.
 //!
-//! With leaders (one order), further clients compete for shared keys, and their history must be
-//! linearizable. Another client sends heavy requests. The condition `Available` must agree with
+//! With leader-based replication, further clients compete for shared keys, and their history must
+//! be linearizable. Another client sends heavy requests. The condition `Available` must agree with
 //! what clients see. `--classical` tests a ring without leaders.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,17 +44,17 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_mins(1);
 const DETECTION_TIMEOUT: Duration = Duration::from_mins(1);
 /// The timeout after a network partition for the ring to report that replicas have diverged.
 const DIVERGENCE_REPORT_TIMEOUT: Duration = Duration::from_secs(20);
-/// The time limit for rolling a change through all six nodes.
+/// The time limit for a rolling restart of all six nodes.
 const ROLL_TIMEOUT: Duration = Duration::from_mins(6);
 
-/// The share of lost packets, in percent.
+/// The percentage of packets that the fault `LosePackets` drops.
 const LOST_PERCENT: u32 = 30;
-/// The time limit for restoring a backup of the load.
+/// The time limit for the restore at the end of the test.
 const RESTORE_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// The `StorageClass` of the ring.
 const CLASS: &str = "e2e-chaos";
-/// The size of its volumes.
+/// The size of each node's volume.
 const DISK_MIB: usize = 96;
 
 /// A fault to inject.
@@ -72,7 +72,7 @@ enum Harm {
     KillPod,
     /// The pod is deleted gracefully.
     DeletePod,
-    /// A zone is cut off the network, its clients with it.
+    /// A zone is disconnected from the network, together with the clients in it.
     CutZone,
     /// All packets from, or to, a zone's pods are lost.
     CutOneWay,
@@ -130,7 +130,8 @@ struct World<'a> {
     cluster: &'a TestCluster,
     operator: &'a Operator,
     ring: &'a TestRing<'a>,
-    /// Whether the ring has leaders (one order), as opposed to the classical mode.
+    /// Whether the ring uses leader-based replication, as opposed to the leaderless ("classical")
+    /// mode.
     ordered: bool,
     random: ChaosRandom,
     /// How often a setting has been changed. Each change derives a new value from this count.
@@ -168,12 +169,12 @@ fn survive(order: Option<&str>) -> Result<()> {
     let cluster = TestCluster::from_env()?;
     let operator = Operator::ensure(&cluster)?;
     let namespace = Namespace::create(&cluster, NAMESPACE)?;
-    // Two nodes in each zone, with disks that can be filled.
+    // Create two small disks in each zone, one for each node, so that a fault can fill them.
     let disks = SmallDisks::make(&cluster, CLASS, 2, DISK_MIB)?;
     let ring = TestRing::manifest(&cluster, &namespace, &manifest(order)?)?;
     let storage = ObjectStorage::start(&cluster, &namespace)?;
     ring.wait_ready()?;
-    // Netflix's engine does not support leaders.
+    // Do not expect leaders with Netflix's engine, which does not support them.
     let ordered = order.is_none() && ring.condition("OneOrder")?.1 != "EngineUnaware";
     let mut world = World {
         cluster: &cluster,
@@ -226,9 +227,9 @@ fn survive(order: Option<&str>) -> Result<()> {
     Ok(())
 }
 
-/// Tests the cutover from copying to live writes, in the warm-ups of a classical ring. Replica
-/// comparisons are off, because they would repair a missing or duplicated write before the test
-/// could see it.
+/// Tests that a node of a leaderless ("classical") ring neither misses nor duplicates a write when
+/// its warm-up switches from copying data to applying live writes. The background comparison of
+/// replicas is off, because it would repair such a difference before the test could see it.
 #[test]
 fn copies_take_over_to_the_write_without_repairs() -> Result<()> {
     let cluster = TestCluster::from_env()?;
@@ -275,7 +276,7 @@ fn example() -> Result<Value> {
 }
 
 /// The three-zone example on small disks, with a backup every minute. The stores are set to rewrite
-/// their append-only files before those fill the disks.
+/// their append-only files before those files fill the disks.
 fn manifest(order: Option<&str>) -> Result<String> {
     let mut ring = example()?;
     if let Some(order) = order {
@@ -295,8 +296,9 @@ fn manifest(order: Option<&str>) -> Result<String> {
     Ok(ring.to_string())
 }
 
-/// Creates a Service for each rack that outlives the ring. The ring's own Services get new
-/// addresses when the ring is deleted and applied again, and the load could not write after that.
+/// Creates an extra Service for each rack, which survives the deletion of the ring, and returns
+/// their addresses. The ring's own Services get new addresses when the ring is deleted and applied
+/// again, so the test's clients could not keep using them.
 fn lasting_targets(ring: &TestRing) -> Result<Vec<String>> {
     let cluster = TestCluster::from_env()?;
     let expose = |rack| {
@@ -359,7 +361,8 @@ fn judge_heavy(printed: &[u8]) -> Result<()> {
 }
 
 fn start_clients(command: &[&str], targets: &str, minutes: u64) -> Result<Load> {
-    // The test stops the client. This time limit only matters if the test process dies.
+    // Give the client a generous time limit. The test normally stops the client, so the limit only
+    // matters if the test process dies.
     let seconds = (minutes * 60 * 3 + 600).to_string();
     let args = ["--targets", targets, "--seconds", &seconds];
     Load::start_program("dynomite-history", &[command, args.as_slice()].concat())
@@ -436,7 +439,7 @@ impl World<'_> {
             Harm::HangStore => {
                 harm::signal(uid, STORE, "STOP")?;
                 thread::sleep(Duration::from_secs(seconds));
-                // The store may have been killed meanwhile.
+                // Ignore errors, because the store may have been killed meanwhile.
                 let _ = harm::signal(uid, STORE, "CONT");
                 return Ok(format!("the store of {pod} stood still for {seconds} s"));
             }
@@ -554,20 +557,21 @@ impl World<'_> {
             .unwrap_or_default())
     }
 
-    /// A node's pod UID, and the time of its last change of state.
+    /// A node's pod UID, and the time of its last change of state, from the ring's status. A test
+    /// compares these values to see whether a fault has affected the node.
     fn life(&self, pod: &str) -> Result<(Value, Value)> {
         let node = self.node(pod)?;
         Ok((node["podUid"].clone(), node["since"].clone()))
     }
 
-    /// [`Self::life`] of all nodes.
+    /// Each node's pod UID and the time of its last change of state; see [`Self::life`].
     fn lives(&self, uids: &BTreeMap<String, String>) -> Result<Vec<(String, (Value, Value))>> {
         let lives = uids.keys().map(|pod| Ok((pod.clone(), self.life(pod)?)));
         lives.collect()
     }
 
-    /// Marks the writes that were not yet fsynced at a power cut as possibly lost, in the history
-    /// file.
+    /// Rewrites the file of recorded operations, so that writes which were not yet fsynced at a
+    /// power cut count as possibly lost.
     fn allow_loss(&self, file: &Path) -> Result<()> {
         let mut history = History::load(BufReader::new(File::open(file)?))?;
         for unsynced in &self.unsynced {
@@ -576,9 +580,9 @@ impl World<'_> {
         history.save(&mut BufWriter::new(File::create(file)?))
     }
 
-    /// Waits until the ring's status shows the fault. Otherwise the next fault would hit a ring
-    /// that only looks healthy. Pod readiness is no substitute, because Kubernetes marks all pods
-    /// of an unreachable machine as not ready.
+    /// Waits until the ring's status shows that a fault has affected `pod`. Otherwise the next
+    /// fault would hit a ring that only looks healthy. Pod readiness cannot be used for this,
+    /// because Kubernetes marks all pods of an unreachable Kubernetes node as not ready.
     fn left(&self, pod: &str, before: &(Value, Value)) -> Result<()> {
         wait_for(&format!("{pod} to leave"), DETECTION_TIMEOUT, || {
             let now = self.life(pod)?;
@@ -590,9 +594,10 @@ impl World<'_> {
         })
     }
 
-    /// Keeps the disk full until the node reports that its store cannot save, or that its copy has
-    /// run out of space. The disk must be refilled, because the node first deletes its backlog and
-    /// the files that it had set aside.
+    /// Keeps the disk full until the node reports that its store cannot save, or that copying data
+    /// from a donor has run out of space. The disk must be refilled repeatedly, because the node
+    /// first frees space. It deletes its replication backlog, and old data files that it had set
+    /// aside.
     fn fill_until_told(&self, pod: &str, uid: &str) -> Result<()> {
         wait_for("the full disk to be told", DETECTION_TIMEOUT, || {
             small_disk::fill(uid)?;
@@ -605,13 +610,13 @@ impl World<'_> {
         })
     }
 
-    /// Waits until the ring reports that replicas have diverged, as they do after a partition under
-    /// load. Until then the ring only looks healthy. A timeout is no failure, because the partition
-    /// may not have caused any missed write.
+    /// Waits until the ring reports that replicas have diverged, as they do after a network
+    /// partition under load. Until then the ring only looks healthy. A timeout is not a failure,
+    /// because the partition may not have caused any missed write.
     fn missed_writes_are_noticed(&self) {
         if self.ordered {
-            // Followers get the missed writes from the leader's log, and `settled` checks that with
-            // the engines directly.
+            // Do not wait on a ring with leaders. Its followers get the missed writes from the
+            // leader's log, and `settled` asks the engines whether they have caught up.
             return;
         }
         let noticed = wait_for(
@@ -637,15 +642,16 @@ impl World<'_> {
         }
         let limit = limit.saturating_sub(begin.elapsed());
         wait_for("the ring to be whole", limit, || {
-            // Read these first, so that the resource's status is the newer observation.
+            // Read the endpoints and pods first, so that the ring's status, read next, is at least
+            // as recent.
             let endpoints = self.ring.endpoints(&self.ring.name)?.len();
             let pods = self.ring.pods()?;
             let ring = self.ring.get()?;
             let ready = said(&ring, "Ready");
             let reconciling = said(&ring, "Reconciling");
             let level = said(&ring, "ReplicasLevel");
-            // Netflix's engine gives writes no sequence numbers, so it is unknown whether its
-            // replicas are in sync.
+            // Also accept the reason `NotNumbered`. Netflix's engine gives writes no sequence
+            // numbers, so the status cannot tell whether its replicas are in sync.
             let level = level.0 == "True" || level.1 == "NotNumbered";
             let leaving = |pod: &&Value| !pod["metadata"]["deletionTimestamp"].is_null();
             let staying = pods.len() == 6 && !pods.iter().any(|pod| leaving(&pod));
@@ -661,7 +667,7 @@ impl World<'_> {
         })
     }
 
-    /// Checks the data of every rack against the history.
+    /// Checks the data of every rack against the recorded operations in `file`.
     fn judge(&self, file: &Path) -> Result<()> {
         let racks = self.read(file)?;
         let history = History::load(BufReader::new(File::open(file)?))?;
@@ -679,8 +685,8 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Reads every Completed backup as a restore would, and checks it against the writes from
-    /// before and while it was taken.
+    /// Reads every completed backup as a restore would. Checks each backup against the writes that
+    /// were recorded before and during that backup.
     fn judge_backups(
         &self,
         storage: &ObjectStorage,
@@ -768,7 +774,8 @@ impl World<'_> {
         Ok(())
     }
 
-    /// The keys of the load as every rack has them.
+    /// Reads the keys of the recorded operations in `file` from each rack, and returns their values
+    /// by rack.
     fn read(&self, file: &Path) -> Result<BTreeMap<String, RackData>> {
         let path = file.to_str().context("a path in UTF-8")?;
         let targets = self.ring.rack_targets()?.join(",");

@@ -56,7 +56,8 @@ fn clients_of_others_work_through_the_service() -> Result<()> {
         all.extend(args);
         cluster.kubectl(&all)
     };
-    // kube-proxy updates a Service's rules a moment after its endpoints change.
+    // Retry the first connection, because kube-proxy updates a Service's rules a moment after its
+    // endpoints change.
     wait_for("the Service to take connections", READY_TIMEOUT, || {
         client(&["redis-cli", "-h", &service, "-p", "8102", "PING"]).map(Ok)
     })?;
@@ -122,7 +123,8 @@ fn redis_cli(cluster: &TestCluster, ring: &TestRing) -> Result<()> {
     Ok(())
 }
 
-/// `redis-cli --pipe` loads commands like those that `dynomite-sidecar export` writes.
+/// Checks that `redis-cli --pipe` can load commands like those that `dynomite-sidecar export`
+/// writes.
 fn redis_cli_pipe(cluster: &TestCluster, ring: &TestRing) -> Result<()> {
     const KEYS: usize = 500;
     let mut commands = vec!["SELECT 0".to_owned()];
@@ -148,7 +150,8 @@ fn redis_cli_pipe(cluster: &TestCluster, ring: &TestRing) -> Result<()> {
     let wanted = format!("errors: 0, replies: {}", commands.len());
     ensure!(said.contains(&wanted), "{said}");
     let last = KEYS - 1;
-    // At DC_ONE, the answers do not wait for the other racks.
+    // Wait until the racks are in sync, because at DC_ONE a write is acknowledged before the other
+    // racks have it.
     data::in_sync_for(ring, &format!("moved:*{last}"))?;
     let asked = format!(
         "GET moved:{last}\nLRANGE moved:list:{last} 0 -1\nSCARD moved:set:{last}\n\
@@ -197,15 +200,16 @@ fn redis_benchmark(service: &str, client: &dyn Fn(&[&str]) -> Result<String>) ->
 fn redis_rs(ring: &TestRing) -> Result<()> {
     let targets = ring.rack_targets()?;
     let wrote = Load::run(&["fill", "--target", &targets[0], "--keys", "500"])?;
-    // At DC_ONE, the answers do not wait for the other racks.
+    // Wait until the racks are in sync, because at DC_ONE a write is acknowledged before the other
+    // racks have it.
     data::in_sync_for(ring, "key:*")?;
     let read = Load::run(&["verify", "--target", &targets[2], "--keys", "500"])?;
     assert_eq!((wrote.acknowledged, read.right, read.wrong), (500, 500, 0));
     Ok(())
 }
 
-/// Installs redis-py, the most popular Python client, from the package index. Returns the Python
-/// that has it.
+/// Installs redis-py, the most popular Python client, from the package index into a virtual
+/// environment. Returns the path of that environment's Python.
 fn python_with_redis_py() -> Result<PathBuf> {
     let place: PathBuf = std::env::temp_dir().join("dynomite-e2e-python");
     let python = place.join("bin/python");
@@ -267,8 +271,9 @@ print('well')
     Ok(())
 }
 
-/// Checks that the guide's example recovers from a frozen node. Such a node keeps its connections
-/// open, and redis-py 5 has no timeout by default.
+/// Checks that the manual's Python example recovers from a frozen node. This needs a timeout in the
+/// example, because a frozen node keeps its connections open, and redis-py 5 has no timeout by
+/// default.
 fn readme_example_leaves_a_stopped_node(ring: &TestRing, python: &Path) -> Result<()> {
     const GUIDE_SECRET: &str = "/bindings/ring";
     const AFTERWARDS: &str = r#"
@@ -295,7 +300,8 @@ assert ring.set("greeting", "again") and ring.get("greeting") == b"again"
     let mut line = String::new();
     BufReader::new(client.stdout.take().context("Python has an output")?).read_line(&mut line)?;
     ensure!(!line.is_empty(), "the guide's example failed");
-    // Find the node that the client is connected to: only that node's store executes `LOLWUT`.
+    // Find the node that the client is connected to. The client has sent `LOLWUT`, which only that
+    // node's store executes.
     let is_contacted = |pod: &str| {
         let info = ring.redis_cli(pod, &["INFO", "commandstats"]);
         info.is_ok_and(|info| info.contains("cmdstat_lolwut"))
@@ -318,8 +324,8 @@ assert ring.set("greeting", "again") and ring.get("greeting") == b"again"
     Ok(())
 }
 
-/// Turns on a password and TLS as the examples do, and returns a folder with the ring's Secret for
-/// applications.
+/// Turns on a password and TLS, as the examples do. Then writes the ring's Secret for applications
+/// into a folder, like a mounted Secret, and returns that folder.
 fn close_and_mount_secret(ring: &TestRing) -> Result<String> {
     ring.patch(&serde_json::json!({"spec": {"access": {"overlapSeconds": 0}, "tls": {}}}))?;
     ring.wait_status(&["AllClosed"], READY_TIMEOUT)?;

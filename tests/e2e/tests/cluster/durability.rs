@@ -1,5 +1,5 @@
-//! A ring switches to `durability: Disk` while it serves, and recovers by itself after all pods are
-//! killed.
+//! Tests that a ring can switch to `durability: Disk` while it serves, and that it recovers by
+//! itself after all pods are killed.
 //!
 //! Killing a process keeps the page cache, so this test covers the switch and the recovery, but not
 //! the fsyncs.
@@ -57,8 +57,8 @@ fn a_ring_switches_to_disk_and_keeps_every_write_when_all_pods_are_killed() -> R
     assert_eq!(ring.pod_uids()?, pods, "no pod was replaced");
     assert_eq!(ring.restarts()?, restarts, "no container was restarted");
 
-    // Send SIGKILL first: even a forced deletion begins with SIGTERM, on which a node would stop
-    // cleanly.
+    // Send SIGKILL first, because even a forced deletion begins with SIGTERM, on which a node would
+    // stop cleanly.
     harm::signal_all(pods.values(), "KILL")?;
     namespace.kubectl(&["delete", "pod", "--all", "--force", "--grace-period=0"])?;
     ring.wait_replaced(&pods, WAIT_TIMEOUT)?;

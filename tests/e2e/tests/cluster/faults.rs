@@ -1,5 +1,5 @@
-//! The faults that a ring survives: killed processes and pods, a zone cut off, no
-//! operator and no API server.
+//! Tests that a ring survives killed processes and pods, a disconnected zone, and outages of the
+//! operator and the API server.
 //!
 //! All tests share one ring, which must be Ready again after each of them.
 
@@ -73,7 +73,8 @@ impl Witnesses {
     }
 }
 
-/// Injects a fault into a node under load, and returns the time until the node left the endpoints.
+/// Injects a fault into a node under load, and returns how long the node took to leave the
+/// Service's endpoints.
 fn harmed(
     victim: &str,
     name: &str,
@@ -183,14 +184,15 @@ fn hung_sidecar_does_not_take_its_node_out() -> Result<()> {
     harmed_sidecar("STOP")
 }
 
-/// Sends a signal to a sidecar. A new sidecar must replace it, without Kubernetes restarting the
-/// container.
+/// Sends a signal to a sidecar, and checks that a new sidecar process replaces it without
+/// Kubernetes restarting the container.
 fn harmed_sidecar(signal: &str) -> Result<()> {
     let fixture = SharedRing::get()?;
     let ring = fixture.ring()?;
     let victim = "ring-dc1-a-1";
     let uid = ring.pod_uids()?[victim].clone();
-    // Most of a sidecar's memory is code, which is much larger in the development build.
+    // Check the total resident memory only in the optimised build. Most of it is code, which is
+    // much larger in the development build.
     let with_code = dynomite_e2e::optimised().then_some(("VmRSS", 15));
     for (figure, limit_mib) in with_code.into_iter().chain([("RssAnon", 6)]) {
         let resident = harm::memory_kib(harm::sidecar(&uid)?, figure)?;
@@ -205,7 +207,8 @@ fn harmed_sidecar(signal: &str) -> Result<()> {
         let ready = conditions.and_then(|all| all.iter().find(|c| c["type"] == "Ready"));
         Ok(ready.context("the pod has the condition")?.clone())
     };
-    // The ring knows that a node is ready before Kubernetes does.
+    // Also wait for the pod's readiness, because the ring's status shows a node as ready before
+    // Kubernetes does.
     wait_for(
         "Kubernetes to call the pod ready",
         DETECTION_TIMEOUT,
@@ -219,8 +222,8 @@ fn harmed_sidecar(signal: &str) -> Result<()> {
     Load::wait_node_ready(&ring.address(victim)?, Duration::from_secs(10))?;
     ring.wait_ready()?;
     assert_eq!(ring.pod_uids()?[victim], uid);
-    // A crash may fail the readiness probe in flight, so only a hang must leave the pod ready
-    // throughout.
+    // Require uninterrupted readiness only after a hang (SIGSTOP), because a crash may fail a
+    // readiness probe that is in flight.
     if signal == "STOP" {
         assert_eq!(
             ready(&ring)?["lastTransitionTime"],
@@ -246,8 +249,8 @@ fn zone_cut_off_leaves_two_that_serve_and_comes_back() -> Result<()> {
     {
         let _cut = CutOff::node("node3")?;
         for victim in ["ring-dc1-c-0", "ring-dc1-c-1"] {
-            // Kubernetes may be slow to remove these endpoints. Another test may have stopped the
-            // API server, after which the controllers restart their timers.
+            // Allow two minutes, because Kubernetes may be slow to remove these endpoints. If
+            // another test has stopped the API server, the controllers have restarted their timers.
             ring.wait_endpoint(victim, false, Duration::from_mins(2))?;
         }
         for target in &ring.rack_targets()?[..2] {
@@ -290,8 +293,8 @@ fn claim(fixture: &SharedRing, pod: &str) -> Result<String> {
     fixture.kubectl(&["get", "pvc", &claim, "-o", "jsonpath={.metadata.uid}"])
 }
 
-/// Injects a fault that forces the replacement of nodes, under load. Expects fresh pods
-/// and volumes, the same tokens and keys, and no lost write.
+/// Injects a fault under load that forces the operator to replace the `victims`. Checks that they
+/// get new pods and volumes, keep their tokens and keys, and lose no write.
 fn replaced(
     victims: &[&str],
     name: &str,
@@ -354,7 +357,7 @@ fn node_with_a_lost_volume_is_replaced() -> Result<()> {
         let volume =
             fixture.kubectl(&["get", "pvc", &claim, "-o", "jsonpath={.spec.volumeName}"])?;
         fixture.kubectl(&["delete", "pv", &volume, "--wait=false"])?;
-        // Simulates a deletion that bypasses the volume's protection.
+        // Remove the finalizers, to simulate a deletion that bypasses the volume's protection.
         let bare = r#"{"metadata":{"finalizers":null}}"#;
         fixture.kubectl(&["patch", "pv", &volume, "--type=merge", "-p", bare])?;
         Ok(())
@@ -393,7 +396,7 @@ impl Drop for Gone {
 
 #[test]
 fn nodes_of_a_machine_that_is_gone_are_replaced() -> Result<()> {
-    // Kubernetes takes a long time to declare a machine lost.
+    // This test is slow, because Kubernetes takes a long time to declare one of its nodes lost.
     let victims = ["ring-dc1-c-0", "ring-dc1-c-1"];
     replaced(&victims, "machine", |ring| {
         let cluster = &SharedRing::get()?.cluster;
@@ -427,8 +430,8 @@ fn eviction_takes_one_replica_at_a_time() -> Result<()> {
     let fixture = SharedRing::get()?;
     let (victim, replica) = ("ring-dc1-c-1", "ring-dc1-a-1");
     fixture.ring()?;
-    // After the previous test, the disruption budget may count the recovered pods later than the
-    // ring's status does.
+    // Wait for the PodDisruptionBudget, because it may count the pods that recovered in the
+    // previous test later than the ring's status does.
     wait_for("the budget to allow an eviction", DETECTION_TIMEOUT, || {
         let budget = fixture
             .cluster
@@ -473,8 +476,8 @@ fn drained_zone_leaves_the_others_serving_and_returns_warm() -> Result<()> {
             "--delete-emptydir-data",
             "--timeout=60s",
         ];
-        // The machine's two ring nodes own different tokens, so the disruption budgets allow
-        // evicting both at once.
+        // The drain must succeed. The two pods on this Kubernetes node own different tokens, and
+        // each token has its own PodDisruptionBudget.
         fixture.cluster.kubectl(&drain)?;
         for pod in ["ring-dc1-c-0", "ring-dc1-c-1"] {
             ring.wait_endpoint(pod, false, DETECTION_TIMEOUT)?;

@@ -1,5 +1,5 @@
-//! A Kvrocks ring with a password, TLS and more data than memory: faults under load, a backup, and
-//! its restore.
+//! Tests a Kvrocks ring that has a password, TLS and more data than memory. It covers faults under
+//! load, a backup, and a restore.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -35,7 +35,8 @@ fn manifest(name: &str, racks: usize) -> Value {
         "metadata": {"name": name},
         "spec": {
             "nodesPerRack": 1, "racks": racks, "access": {}, "tls": {},
-            // Reads are local and nothing is repaired, so that the test sees each rack's data.
+            // Read at DC_ONE and turn off the repair of differences between replicas, so that the
+            // test sees each rack's own data.
             "consistency": {"read": "DC_ONE", "write": write},
             "compare": {"repair": false},
             "store": {"kind": "kvrocks", "resources": {"limits": {"memory": format!("{MEMORY_MIB}Mi")}}},
@@ -95,7 +96,8 @@ impl Scene<'_> {
         fill(self.cluster, &self.ring, "ring-a-0", "typed", 100)
     }
 
-    /// Verifies the bulk data through every rack, and returns the digests of all other keys.
+    /// Verifies the large test values through every rack, and returns the digests of all other
+    /// keys.
     fn data(&self) -> Result<[Vec<DataDigest>; 2]> {
         for target in self.ring.rack_targets()? {
             self.client(&["bulk", &target, &self.mebibytes.to_string(), "--check"])?
@@ -148,8 +150,8 @@ impl Scene<'_> {
         let mut pods = self.ring.pod_uids()?;
         self.ring
             .patch(&json!({"spec": {"store": {"settings": {"slowlog-max-len": 77}}}}))?;
-        // Measure each new pod as soon as the roll reaches it, because the load keeps adding to its
-        // received bytes.
+        // Measure each new pod's received bytes as soon as the rolling restart reaches it, because
+        // the clients' traffic keeps adding to that number.
         while !pods.is_empty() {
             let (pod, uid) = wait_for("the next pod to go", SETTLE_TIMEOUT, || {
                 let now = self.ring.pod_uids()?;
@@ -168,8 +170,8 @@ impl Scene<'_> {
         Ok(())
     }
 
-    /// The network bytes that a node's replacement pod has received when it starts to serve, as a
-    /// percentage of the data size.
+    /// How many bytes a node's replacement pod has received over the network when it starts to
+    /// serve, as a percentage of the data size.
     fn received_by_successor(&self, pod: &str, uid: String) -> Result<u64> {
         self.ring
             .wait_replaced(&[(pod.to_owned(), uid)].into(), SETTLE_TIMEOUT)?;
@@ -236,7 +238,9 @@ impl Scene<'_> {
     }
 }
 
-/// `new_rings` lists the rings to restore from the backup, each by its number of racks.
+/// Tests that a ring with `mebibytes` of data survives faults and can be restored from a backup.
+/// The backup is restored into one new ring for each entry of `new_rings`, which gives that ring's
+/// number of racks.
 fn survives_and_is_restored(mebibytes: u64, new_rings: &[usize], in_place: bool) -> Result<()> {
     let cluster = &TestCluster::from_env()?;
     let _operator = Operator::ensure(cluster)?;

@@ -1,4 +1,5 @@
-//! The tests that need a cluster. They are one program, because each program takes seconds to link.
+//! Contains all tests that need a Kubernetes cluster. They form one test binary, because each
+//! binary takes seconds to link.
 //!
 //! `tests/jobs.txt` groups the tests into jobs. A job's tests run in one process, in alphabetical
 //! order, so that they can share a ring. Each job has the cluster to itself.

@@ -1,5 +1,5 @@
-//! Many small rings go down at the same time. Each ring must soon serve all its data again, without
-//! manual intervention.
+//! Tests many small rings that go down at the same time. Each ring must soon serve all its data
+//! again, without manual intervention.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,16 +9,16 @@ use dynomite_e2e::{Load, TestCluster, TestRing, data, operator, power, prepare, 
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
-/// The maximum time from the start of the last container that a ring needs until the ring serves.
+/// How soon a ring must serve after the last container that it depends on has started.
 const SERVING_TIMEOUT: SignedDuration = SignedDuration::from_secs(15);
-/// Starting the other rings' containers can overload a small machine. A ring that has reported this
-/// may take until this long after the last container of any ring has started.
+/// The extra time for a ring that has reported an overloaded machine, counted from the start of the
+/// last container of any ring. Starting the containers of all rings can overload a small machine.
 const BUSY_MACHINE_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(5);
 /// How long Kubernetes may take to start the pods of all rings on one machine.
 const POD_START_TIMEOUT: Duration = Duration::from_mins(5);
 const RACKS: [&str; 2] = ["dc1-a", "dc1-b"];
-/// Only this many rings get writes when they go down. More writers would leave the pods no CPU time
-/// on two cores.
+/// How many of the rings receive writes while they go down. On two cores, more writers would leave
+/// no CPU time for the pods.
 const WRITTEN_RINGS: usize = 3;
 const KEYS: &str = "200";
 
@@ -77,8 +77,8 @@ fn small_rings_that_were_off_together_come_back_together() -> Result<()> {
     Ok(())
 }
 
-/// Prints how long each ring took to serve again, and returns a line for each ring that was too
-/// slow.
+/// Takes all rings down with `switch_off`, and prints how long each ring took to serve again.
+/// Returns a message for each ring that was too slow.
 fn come_back(
     what: &str,
     rings: &[TestRing<'_>],
@@ -115,8 +115,8 @@ fn come_back(
     Ok(late)
 }
 
-/// When the ring's last container started and when its first pod became ready, by the kubelets' own
-/// records. An error while the ring has not come back since `off`.
+/// Returns when the ring's last container started, and when its first pod became ready, according
+/// to the pods' statuses. Returns an error if the ring has not come back since the outage at `off`.
 fn started_and_ready(ring: &TestRing<'_>, off: Timestamp) -> Result<(Timestamp, Timestamp)> {
     let since_off = |time: &Value| {
         time.as_str()?
@@ -126,7 +126,8 @@ fn started_and_ready(ring: &TestRing<'_>, off: Timestamp) -> Result<(Timestamp, 
     };
     let pods = ring.pods()?;
     ensure!(pods.len() == RACKS.len(), "{} pods", pods.len());
-    // After a power cut the ring also needs the operator, and its machine may be switched on last.
+    // Also count the start of the operator's container. After a power cut the ring needs the
+    // operator, whose Kubernetes node may be switched on last.
     let operators = TestCluster::from_env()?
         .read(&format!("/api/v1/namespaces/{}/pods", operator::NAMESPACE))?;
     let operator = &operators["items"][0]["status"]["containerStatuses"][0];

@@ -1,5 +1,5 @@
-//! A memcached ring keeps its cached items through faults, and never resurrects a deleted or
-//! overwritten value.
+//! Tests that a memcached ring keeps its cached items through faults, and never resurrects a
+//! deleted or overwritten value.
 
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ const EXAMPLE: &str = include_str!("../../../../deploy/examples/memcached.yaml")
 const SETTLE_TIMEOUT: Duration = Duration::from_mins(3);
 const PODS: usize = 3;
 
-/// The example with one node in each rack. A read asks only its own rack, so the load sees every replica.
+/// Creates the example ring with one node in each rack. A read asks only its own rack, so the
+/// test's client can check each replica separately.
 fn start<'a>(
     cluster: &'a TestCluster,
     namespace: &'a Namespace,
@@ -33,7 +34,7 @@ fn load(ring: &TestRing, thousands: &str) -> Result<Load> {
     )
 }
 
-/// The tallies of the running load, and of its last reads.
+/// Stops the client, and returns its counts for the changes that it made and for its final reads.
 fn end(load: Load) -> Result<[Tally; 2]> {
     let tallies: [Tally; 2] = serde_json::from_slice(&load.end()?)?;
     println!("{tallies:?}");
@@ -123,8 +124,8 @@ fn crashes_and_a_partition_bring_no_value_back() -> Result<()> {
     })?;
     ensure_warm(&end(running)?[1])?;
 
-    // After this no replica is known to have complete data, and the cache must still serve again
-    // without manual intervention.
+    // Kill all engines at once, so that no replica is known to have complete data. The cache must
+    // still serve again without manual intervention.
     pods.iter()
         .try_for_each(|(_, uid)| harm::signal(uid, ENGINE, "STOP"))?;
     pods.iter()

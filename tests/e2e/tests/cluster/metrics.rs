@@ -1,4 +1,4 @@
-//! The metrics of operator and nodes pass Prometheus' linter and match the
+//! Tests that the metrics of the operator and the nodes pass Prometheus' linter and match the
 //! documentation.
 
 use std::collections::BTreeSet;

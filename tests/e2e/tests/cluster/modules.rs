@@ -1,5 +1,5 @@
-//! A Redis module is added to a serving ring, and removed again. Only the Valkey 9 image contains
-//! the test module.
+//! Tests that a Redis module can be added to a serving ring, and removed again. Only the Valkey 9
+//! image contains the test module.
 
 use std::time::Duration;
 

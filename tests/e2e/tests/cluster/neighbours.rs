@@ -1,4 +1,4 @@
-//! A ring next to noisy neighbours: pods that use all CPUs.
+//! Tests a ring next to noisy neighbours, which are pods that use all CPUs.
 
 use std::time::Duration;
 
@@ -9,10 +9,11 @@ use serde_json::{Value, json};
 
 const PODS: usize = 6;
 const WAIT_TIMEOUT: Duration = Duration::from_mins(6);
-/// The neighbours exit by themselves after this time, even if the test is killed.
+/// The CPU-burning pods exit by themselves after this time, so that they stop even if the test is
+/// killed.
 const NEIGHBOUR_RUN_DURATION: Duration = Duration::from_mins(15);
 
-/// The ring of README, with two nodes in each rack.
+/// The example ring from README.md, but with two nodes in each rack.
 fn readme_ring() -> Result<Value> {
     let readme = std::fs::read_to_string(variable("DYNOMITE_E2E_ROOT")? + "/README.md")?;
     let start = readme.find("apiVersion: dynomite.io").context("a ring")?;
@@ -22,8 +23,8 @@ fn readme_ring() -> Result<Value> {
     Ok(ring)
 }
 
-/// A pod with a busy loop for each CPU. Its CPU requests are larger than the ring's, so it gets the
-/// larger share.
+/// A pod that runs a busy loop for each CPU. It requests more CPU than the ring's pods, so it gets
+/// the larger share of CPU time.
 fn neighbour(machine: &str) -> Result<Value> {
     let image = variable("DYNOMITE_E2E_STORE_IMAGE")?;
     let busy_loop = |number: usize| {

@@ -1,5 +1,5 @@
-//! Tests the operator's Helm release: installed with namespaced Roles only, and uninstalled and
-//! reinstalled while a ring keeps running.
+//! Tests the operator's Helm release. The operator must work with namespaced Roles only, and a ring
+//! must keep running while the release is uninstalled and reinstalled.
 
 use std::fs;
 use std::path::Path;
@@ -47,7 +47,7 @@ fn roles_only_run_the_rings_of_the_named_namespaces() -> Result<()> {
         ignored.get()?["status"].is_null(),
         "a ring elsewhere is left alone"
     );
-    // Watch all namespaces again, for the next test.
+    // Reinstall the operator so that it watches all namespaces again, as the next test expects.
     operator.upgrade(&[])?;
     ignored.wait_ready()
 }
@@ -65,7 +65,8 @@ fn ring_lives_on_while_the_release_is_gone() -> Result<()> {
     uninstall.args(["uninstall", RELEASE, "--namespace", NAMESPACE, "--wait"]);
     let output = run(uninstall, None)?;
     ensure!(output.success, "helm uninstall: {}", output.stderr);
-    // The CRD has Helm's `keep` policy. Without it, uninstalling would delete the rings.
+    // The ring must survive the uninstall, because the CRD has Helm's `keep` policy. Without that
+    // policy, uninstalling would delete all rings.
     assert_eq!(ring.pod_uids()?, pods);
     assert_eq!(ring.endpoints(&ring.name)?.len(), 2);
     with_the_plain_manifest(&cluster, &namespace)?;
@@ -100,7 +101,8 @@ fn with_the_plain_manifest(cluster: &TestCluster, namespace: &Namespace) -> Resu
     let applied = cluster.try_kubectl(&apply, Some(&text))?;
     ensure!(applied.success, "kubectl apply: {}", applied.stderr);
     let served = serve_the_smallest_example(cluster, namespace);
-    // The namespace stays: the next release is installed into it.
+    // Delete everything except the namespace, because the test installs the Helm release into it
+    // next.
     let rest: Vec<&str> = text
         .split("---\n")
         .filter(|document| !document.contains("\nkind: Namespace\n"))
@@ -119,7 +121,7 @@ fn serve_the_smallest_example(cluster: &TestCluster, namespace: &Namespace) -> R
     let target = single.rack_targets()?.swap_remove(0);
     let filled = Load::run(&["fill", "--target", &target, "--keys", "500"])?;
     assert_eq!(filled.acknowledged, 500);
-    // The node has only its volume, and no replica to copy from.
+    // Check that a node can recover from its volume alone. This ring has no replica to copy from.
     let pod = "single-dc1-a-1";
     let keys = single.redis_cli(pod, &["dbsize"])?;
     let synced = single.redis_cli(pod, &["waitaof", "1", "0", "5000"])?;

@@ -1,5 +1,5 @@
-//! Leader-based replication (one order): switching it on and off under load, and failures of the
-//! leader.
+//! Tests leader-based replication ("one order"): switching it on and off under load, and failures
+//! of the leader.
 
 use std::time::Duration;
 
@@ -14,12 +14,14 @@ use serde_json::{Value, json};
 
 /// The time limit for the ring to recover from a change or a fault.
 const SETTLE_TIMEOUT: Duration = Duration::from_mins(2);
-/// The time limit for an election, on a machine that is busy with two clusters.
+/// The time limit for an election. It allows for a test machine that runs two Kubernetes clusters
+/// at once.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
-/// The `keys` argument of each call of `fill`: how many keys it writes besides its fixed samples.
+/// How many numbered keys each call of `fill` writes, in addition to its fixed sample keys.
 const KEYS: usize = 200;
 
-/// A ring with one node in each rack. Reads are local, so that they show each rack's data.
+/// A ring with one node in each rack. It reads at `DC_ONE`, so that a read shows the data of one
+/// rack.
 pub(crate) fn manifest(racks: &[&str], write: &str, order: &str) -> Value {
     let racks: Vec<Value> = racks.iter().map(|name| json!({ "name": name })).collect();
     json!({
@@ -28,8 +30,8 @@ pub(crate) fn manifest(racks: &[&str], write: &str, order: &str) -> Value {
         "spec": {
             "datacenter": "dc1", "nodesPerRack": 1, "racks": racks,
             "consistency": {"read": "DC_ONE", "write": write, "order": order},
-            // Turn replica comparisons off: they would repair a difference before the test could
-            // see it.
+            // Turn the background comparison of replicas off, because it would repair a difference
+            // before the test could see it.
             "compare": {"enabled": false},
             "store": {"resources": {"requests": {"cpu": "20m", "memory": "32Mi"}}},
             "storage": {"size": "1Gi"},
@@ -56,7 +58,8 @@ fn since(ring: &TestRing, pod: &str) -> Result<Value> {
     Ok(node.context("the status lists the node")?["since"].clone())
 }
 
-/// Writes new keys through all racks during `change`. No write may fail three times, or be lost.
+/// Writes new keys through all racks while `change` runs. Each write must succeed within three
+/// attempts, and none may be lost.
 pub(crate) fn under_load(
     ring: &TestRing,
     prefix: &str,
@@ -99,7 +102,8 @@ fn a_ring_takes_up_one_order_survives_its_leaders_and_goes_back() -> Result<()> 
     let (pod, uids) = (leader(&ring)?, ring.pod_uids()?);
     let before = since(&ring, &pod)?;
     harm::kill(&uids[&pod], ENGINE)?;
-    // Until the operator notices the crash, the status still shows a healthy ring.
+    // Wait until the operator notices the crash, because until then the status still shows a
+    // healthy ring.
     wait_for("the engine's end to be noticed", SETTLE_TIMEOUT, || {
         Ok(if since(&ring, &pod)? == before {
             Err(format!("{pod} is unchanged since {before}"))

@@ -1,5 +1,6 @@
-//! Tests what two clients notice of a leader handover, a drain, a roll and a rescale: the job queue
-//! arq, and a connection pool with short transactions.
+//! Tests how planned operations affect clients. The operations are a leader handover, a drain, a
+//! rolling restart and a rescale. The clients are the job queue arq, and a connection pool that
+//! runs short transactions.
 
 use std::time::Duration;
 
@@ -44,8 +45,8 @@ fn no_short_transaction_fails_and_arq_drops_no_job_in_long_runs() -> Result<()> 
         ring.wait_replaced(&pods, WAIT_TIMEOUT)
     };
     ensure_gone(&ring, &watched("drain", 3, &drain)?)?;
-    // Closed connections are not checked here, because the ring may close some to balance its
-    // clients after it has grown.
+    // Do not check for closed connections here, because a ring that has grown may close some to
+    // balance its clients.
     watched("growth", 6, &|| {
         plugin("scale 2 --allow-separate-keys --timeout 5m")
     })?;

@@ -1,4 +1,5 @@
-//! The recipes of `docs/guides/platforms.md`, read from that page and from `deploy/`.
+//! Tests the configuration examples of `docs/guides/platforms.md`. The tests read them from that
+//! page and from `deploy/`.
 
 use std::fs;
 use std::path::PathBuf;
@@ -13,7 +14,7 @@ use serde_json::{Value, json};
 const WAIT_TIMEOUT: Duration = Duration::from_mins(3);
 const PAGE: &str = include_str!("../../../../docs/guides/platforms.md");
 
-/// The YAML block of the page that contains these words.
+/// The YAML block in `docs/guides/platforms.md` that contains `words`.
 fn recipe(words: &str) -> Result<Value> {
     let mut blocks = PAGE
         .split("```")
@@ -151,8 +152,8 @@ fn a_ring_without_zones_follows_the_recipes() -> Result<()> {
     assert_flux_health(&cluster, &cases)
 }
 
-/// Pods must be spread for each token. Spreading only the ring as a whole would allow two replicas
-/// of one token on the same machine.
+/// Tests that the replicas of each token run on different Kubernetes nodes. Spreading only the
+/// ring's pods as a whole could put two replicas of one token on the same Kubernetes node.
 #[test]
 fn replicas_of_each_token_get_different_machines_without_zones() -> Result<()> {
     let (cluster, namespace) = prepare("e2e-spread")?;
@@ -193,8 +194,9 @@ fn argo_health(ring: &TestRing<'_>, object: &Value) -> Result<String> {
     )
 }
 
-/// Flux's health checks are written in CEL. So an admission policy evaluates them, and reports the
-/// results in its denial message.
+/// Checks that Flux's health checks give the expected result for each case. The checks are written
+/// in CEL, so the test has an admission policy evaluate them. The policy reports the results in its
+/// denial message.
 fn assert_flux_health(cluster: &TestCluster, cases: &[(Value, &str)]) -> Result<()> {
     let flux = read("deploy/flux/rings.yaml")?;
     let checks = flux["spec"]["healthCheckExprs"]

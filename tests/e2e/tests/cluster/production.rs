@@ -1,4 +1,5 @@
-//! The example for production, with a log shipper that is added, crashes and is corrected.
+//! Tests the production example, while a log shipper container is added to its pods, crashes, and
+//! is fixed.
 
 use std::fs;
 use std::time::Duration;
@@ -25,8 +26,8 @@ fn manifest() -> Result<String> {
     Ok(ring.to_string())
 }
 
-/// A patch that adds a fake log shipper. The test images have no shell, so a Redis server plays the
-/// shipper. It crashes if its configuration file is missing.
+/// A patch that adds a fake log shipper container. The test images have no shell, so the container
+/// runs a Redis server instead. That server crashes if its configuration file is missing.
 fn shipper(arguments: &[&str]) -> Result<Value> {
     let command = [
         &["redis-server"],
@@ -108,7 +109,7 @@ fn a_ring_with_a_shipper_rolls_backs_up_restores_and_outlasts_its_crashes() -> R
     wait_for("all shippers to crash in a loop", WAIT_TIMEOUT, || {
         for pod in pods.keys() {
             let end = ["redis-cli", "-p", "2020", "SHUTDOWN"];
-            // A shipper that has crashed already refuses the connection.
+            // Ignore errors, because a log shipper that has already crashed refuses the connection.
             let _ = namespace.kubectl(&[&["exec", pod, "-c", "store", "--"], &end[..]].concat());
         }
         let racks = ring.get()?["status"]["racks"].take();

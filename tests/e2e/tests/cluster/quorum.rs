@@ -1,5 +1,5 @@
-//! While a ring serves, racks are added, fail to start, are replaced and are removed. No write may
-//! wait for a rack that does not have the data.
+//! Tests that quorum writes keep working while racks are added, fail to start, are replaced and are
+//! removed. No write may wait for a rack that does not have the data.
 
 use std::time::Duration;
 
@@ -40,7 +40,8 @@ fn level(racks: usize) -> Value {
     json!({ "read": level, "write": level })
 }
 
-/// Writes through a Service; each write that fails is tried `retries` times more.
+/// Starts a client that writes through a Service, and retries each failed write up to `retries`
+/// times.
 fn write(cluster: &TestCluster, ring: &TestRing, service: &str, retries: &str) -> Result<Load> {
     let address = ["-o", "jsonpath={.spec.clusterIP}"];
     let get = ["get", "service", service, "-n", ring.namespace()];
@@ -71,7 +72,8 @@ fn racks_that_cannot_start_yet_fail_no_write() -> Result<()> {
     ring.wait_unready("ZoneWithoutNodes", "nowhere", READY_TIMEOUT)?;
     let pods = ring.pods()?.len();
     assert_eq!(pods, 6, "the engines know of all of them");
-    // Three racks tolerate the loss of one.
+    // Delete one pod. The ring must stay available, because its three working racks tolerate the
+    // loss of one.
     cluster.kubectl(&["delete", "pod", "ring-c-0", "-n", ring.namespace()])?;
     ring.wait_endpoint("ring-c-0", true, READY_TIMEOUT)?;
     let available = ring.condition("Available")?;
@@ -93,7 +95,8 @@ fn racks_are_added_and_exchanged_without_a_failed_write() -> Result<()> {
     counted(&cluster, &ring, &racks)?;
     assert_whole(&writer.stop()?);
 
-    // Connections close when their pods are removed, so failed writes are retried.
+    // Let the client retry failed writes, because its connections close when the old racks' pods
+    // are removed.
     let writer = write(&cluster, &ring, "ring", "2")?;
     let racks = ["x", "y", "z"];
     ring.patch(&json!({"spec": {"racks": named(&racks)}}))?;

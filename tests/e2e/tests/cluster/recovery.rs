@@ -1,4 +1,5 @@
-//! After a total outage, rings recover with the newest data, without an administrator's decision.
+//! Tests that rings recover from a total outage with the newest data, without an administrator's
+//! decision.
 
 use std::time::{Duration, Instant};
 
@@ -65,7 +66,8 @@ fn writes_after_a_rack_had_ended_are_not_lost_when_the_others_are_killed() -> Re
     let place = Place::new("e2e-recovery-killed")?;
     let ring = place.ring("ring", &RACKS, "Volume")?;
     ring.wait_ready()?;
-    // A node must not count as empty because its database 0 is empty.
+    // Write to database 3 if possible, to check that a node does not count as empty just because
+    // its database 0 is empty.
     let database = if databases::are_possible(&ring)? {
         databases::wait_on(&place.cluster, &ring, "ring-dc1-b-0")?;
         "3"
@@ -73,7 +75,7 @@ fn writes_after_a_rack_had_ended_are_not_lost_when_the_others_are_killed() -> Re
         "0"
     };
     // Overwrite the same keys, so that the number of keys does not reveal which replica is newest.
-    // The writes stop before the outage, because a later write would hide a loss.
+    // Stop writing before the outage, because a later write would hide a loss.
     overwrite(&place, "ring-dc1-b-0", database, "before")?;
     // Cordon all machines, so that node a's replacement pod cannot start and copy the newer data
     // before the other nodes are gone.
@@ -96,13 +98,13 @@ fn writes_after_a_rack_had_ended_are_not_lost_when_the_others_are_killed() -> Re
     all_have(&ring, database, "after").context(heard.concat())
 }
 
-/// The keys of [`overwrite`].
+/// The names of the keys that [`overwrite`] writes.
 fn keys() -> Vec<String> {
     (0..50).map(|key| format!("key:{key}")).collect()
 }
 
-/// Sets 50 keys through a pod's engine, repeatedly for 1.5 s, because nodes record their write
-/// position only once a second.
+/// Sets 50 keys through a pod's engine. It repeats the write for 1.5 s, because a node saves how
+/// far its data has advanced only once a second.
 fn overwrite(place: &Place, pod: &str, database: &str, value: &str) -> Result<()> {
     let keys = keys();
     let mut args = vec!["exec", pod, "-c", "store", "--", "redis-cli"];
@@ -147,8 +149,8 @@ fn ring_and_cache_serve_when_a_machine_stays_off_after_a_power_cut() -> Result<(
     ring.wait_ready()?;
     cache.wait_ready()?;
     overwrite(&place, "ring-dc1-a-0", "0", "kept")?;
-    // Find the operator's machine, which must come back: Kubernetes takes five minutes to move a
-    // pod off a machine that is powered off.
+    // Find the operator's Kubernetes node, so that it can be switched on again. Kubernetes would
+    // take five minutes to move the operator off a node that stays powered off.
     let hosts = "-o=jsonpath={.items[*].spec.nodeName}";
     let operators = [
         "get",
@@ -169,8 +171,9 @@ fn ring_and_cache_serve_when_a_machine_stays_off_after_a_power_cut() -> Result<(
     let off: Result<Vec<Off>> = harm::NODES.into_iter().map(Off::machine).collect();
     let mut off = off?;
     off.retain(|machine| machine.name() == host);
-    // Shorten `waitSeconds` only once a single replica is missing. The two machines may start far
-    // apart, and a short wait from the beginning would also give up on the slower one.
+    // Shorten `waitSeconds` (how long the operator waits for missing replicas) only when a single
+    // replica is still missing. The two Kubernetes nodes may start at very different times, so an
+    // earlier change would also make the operator give up on the slower one.
     for ring in [&ring, &cache] {
         let only_missing = format!("serves: {}-{rack}-0 may have the freshest data", ring.name);
         ring.wait_status(&[&only_missing], 2 * RECOVERY_TIMEOUT)?;

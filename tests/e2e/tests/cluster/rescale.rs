@@ -1,4 +1,4 @@
-//! Rings that grow and shrink while they serve.
+//! Tests that rings can grow and shrink while they serve.
 
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -23,7 +23,8 @@ use serde_json::{Value, json};
 use crate::order::complete;
 use crate::plugin::programs::Background;
 
-/// The timeout for one rescale. On a busy machine, the long list takes minutes to move.
+/// The timeout for one rescale. On a busy machine, migrating the test's list of a million elements
+/// takes minutes.
 const RESCALE_TIMEOUT: Duration = Duration::from_mins(8);
 const RACKS: [&str; 3] = ["dc1-a", "dc1-b", "dc1-c"];
 const FIRST_POD: &str = "ring-dc1-a-0";
@@ -33,7 +34,8 @@ struct Scene<'a> {
     namespace: &'a Namespace,
     ring: TestRing<'a>,
     racks: usize,
-    /// The digest of the keys that no load changes.
+    /// The digest of the keys that are written once at the start, and that no client changes
+    /// afterwards.
     resting: DataDigest,
     begun: Instant,
 }
@@ -69,7 +71,8 @@ impl<'a> Scene<'a> {
             "spec": {
                 "datacenter": "dc1", "nodesPerRack": 1, "racks": names,
                 "consistency": {"read": consistency, "write": consistency},
-                // A comparison would repair a difference before the test could see it.
+                // Turn the background comparison of replicas off, because it would repair a
+                // difference before the test could see it.
                 "compare": {"enabled": false},
                 "store": {
                     "persistence": persistence,
@@ -182,8 +185,8 @@ impl<'a> Scene<'a> {
         Ok(Token(self.ring.tokens()?[pod].try_into()?))
     }
 
-    /// Checks that the replicas are in sync, that the keys which no load writes are unchanged, and
-    /// that no node has a key of another token.
+    /// Checks that the replicas are in sync, that the keys which no client writes are unchanged,
+    /// and that no node has a key of another token.
     fn check_stores(&self) -> Result<()> {
         in_sync(&self.ring)?;
         let resting: DataDigest = in_sync_for(&self.ring, "resting:*")?.into_iter().sum();
@@ -203,8 +206,8 @@ impl<'a> Scene<'a> {
         Ok(())
     }
 
-    /// The key of the long list. It hashes into the half of the range that the first node hands
-    /// over to a new node.
+    /// The key for the test's very long list. The key is chosen so that it migrates from the first
+    /// node to a new node when the ring grows.
     fn long_list(&self) -> Result<String> {
         self.key_in_tenth(4)
     }
@@ -220,7 +223,8 @@ impl<'a> Scene<'a> {
             .context("no name fits")
     }
 
-    /// Runs `change` under both loads, and checks their answers and the stores.
+    /// Runs `change` while two sets of test clients use the ring. Then checks their replies and the
+    /// stores' data.
     fn under_load(&self, change: impl FnOnce() -> Result<()>) -> Result<Tally> {
         let (targets, list) = (self.ring.rack_targets()?.join(","), self.long_list()?);
         let mixed = Load::start_program(
@@ -249,8 +253,8 @@ impl<'a> Scene<'a> {
         canary::check(self.cluster, &self.namespace.name, &[])
     }
 
-    /// Makes a move fail: shrinks a ring of two nodes while a client keeps replacing a large key on
-    /// the second node.
+    /// Makes a key migration fail. It shrinks a ring of two nodes while a client keeps overwriting
+    /// a large key on the second node.
     fn fail_a_move(&self) -> Result<()> {
         let (owners, staying) = (self.owners()?, self.group_of(FIRST_POD)?);
         let mut names = (0..1000).map(|number| format!("canary-{number}"));
@@ -258,8 +262,8 @@ impl<'a> Scene<'a> {
         let key = key.context("no name fits")?;
         self.ask(&["SETRANGE", &key, "9000000", "x"])?;
         self.set("maxBytesPerSecond", "1Mi")?;
-        // The client loops by itself, because any gap between its writes would let an attempt to
-        // move the key succeed.
+        // Let redis-cli repeat the command itself, because any gap between the writes would let the
+        // migration of the key succeed.
         let replace = format!(
             "exec -n {} {FIRST_POD} -c store -- redis-cli -p 8102 -r 3000 -i 0.05 BITOP NOT {key} {key}",
             self.namespace.name
@@ -279,8 +283,8 @@ impl<'a> Scene<'a> {
                 change.contains("cannot move") && change.contains("dynomite obstacles");
             Ok(has_failed.then_some(()).ok_or(change))
         })?;
-        // Kill the client before the check for leaks: its command line contains the key, and it
-        // outlives its kubectl.
+        // Kill redis-cli before checking for leaked keys. Its command line contains the key, and it
+        // keeps running after its `kubectl exec` has exited.
         harm::kill(&self.ring.pod_uids()?[FIRST_POD], &["redis-cli"])?;
         self.check_that_only_the_plugin_names(&key)
     }
@@ -305,8 +309,8 @@ impl<'a> Scene<'a> {
         self.check_stores()
     }
 
-    /// Waits until keys are being moved, and returns the leader's pod of the move's `side`, which
-    /// is `source` or `target`.
+    /// Waits until a key migration is running, and returns the pod of the leader on one side of the
+    /// migration. `side` is `source` or `target`.
     fn leader_in_move(&self, side: &str) -> Result<String> {
         let status = self.wait("a copy", |status| status["rescale"]["moving"].is_object())?;
         let ordinal = &status["rescale"]["moving"][side];
@@ -329,8 +333,8 @@ fn three_racks_grow_and_shrink_under_load() -> Result<()> {
     let (cluster, namespace) = prepare("e2e-rescale")?;
     let scene = Scene::new(&cluster, &namespace, 3, "aof")?;
     let (first_pods, list) = (scene.ring.pod_uids()?, scene.long_list()?);
-    // With a rate limit, this large key slows the second move of the growth to three nodes, so that
-    // the test has time to pause it.
+    // Write a large key to slow down the second key migration when the ring grows to three nodes.
+    // Together with a rate limit, this gives the test time to pause the rescale.
     let ballast = scene.key_in_tenth(5)?;
     scene.ask(&["SETRANGE", &ballast, "32000000", "x"])?;
 
@@ -393,12 +397,13 @@ fn one_rack_with_snapshots_grows_restores_and_shrinks() -> Result<()> {
     scene.set("allowSeparateKeys", true)?;
     resize(2)?;
 
-    // The new node has no replica, so only its snapshot has the moved keys.
+    // Kill the new node's store. It has no replica, so it must recover the migrated keys from its
+    // own snapshot.
     let new = &scene.ring.pod_uids()?["ring-dc1-a-1"];
     harm::kill_and_see_others(new, STORE, RESCALE_TIMEOUT)?;
     scene.wait_size(2)?;
-    // The snapshot still has keys that the last sweep (the deletion of keys that a node does not
-    // own) removed. So the operator starts another sweep.
+    // Wait until the operator has cleaned up again. The snapshot has brought back keys that the
+    // node does not own, and that the last cleanup had deleted.
     wait_for("the sweep after the restart", RESCALE_TIMEOUT, || {
         scene.check_stores().map(Ok)
     })?;
@@ -431,7 +436,7 @@ fn five_nodes_come_and_go_while_pods_are_killed() -> Result<()> {
     })?;
     ensure!(tally.failed * 10_000 < tally.acknowledged, "{tally:?}");
 
-    // All replicas stop at once, and come back from their volumes.
+    // Delete all pods at once, so that the replicas must recover from their volumes.
     let (pods, data) = (scene.ring.pod_uids()?, in_sync(&scene.ring)?);
     namespace.kubectl(&["delete", "pod", "-l", "app.kubernetes.io/instance=ring"])?;
     scene.ring.wait_replaced(&pods, RESCALE_TIMEOUT)?;

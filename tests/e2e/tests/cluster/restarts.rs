@@ -1,4 +1,4 @@
-//! A zone is taken out for maintenance, and nodes in the other zones restart meanwhile.
+//! Tests that a ring recovers when nodes restart while another zone is down for maintenance.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use jiff::Timestamp;
 use serde_json::json;
 
 const SETTLE_TIMEOUT: Duration = Duration::from_mins(2);
-/// The maximum time from when a store has loaded its files until the next answer, on a machine that
-/// is busy with two clusters.
+/// How soon clients must get a reply after a restarted store has loaded its files. It allows for a
+/// test machine that runs two Kubernetes clusters at once.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 const ZONES: [&str; 3] = ["a", "b", "c"];
 
@@ -33,14 +33,15 @@ fn apply<'a>(
             "consistency": {"read": "DC_QUORUM", "write": "DC_QUORUM"},
             "compare": {"enabled": false},
             "storage": {"medium": medium, "size": "1Gi"},
-            // Never give up automatically on a replica that is down.
+            // Make the operator ask an administrator, instead of giving up by itself on a replica
+            // that stays down.
             "recovery": {"afterwards": "Ask"},
         },
     });
     TestRing::manifest(cluster, namespace, &ring.to_string())
 }
 
-/// Moves the leader into a rack, by keeping the other racks free of leaders.
+/// Moves the leader into `rack`, with an annotation that forbids leaders in the other racks.
 fn lead_in(ring: &TestRing, rack: &str) -> Result<()> {
     let others: Vec<&str> = ZONES.into_iter().filter(|it| *it != rack).collect();
     ring.patch(
@@ -76,8 +77,8 @@ fn writes_go_on_after_restarts_while_a_machine_is_off() -> Result<()> {
         ring.wait_ready()?;
         wait_ordered(&cluster, ring, SETTLE_TIMEOUT)?;
     }
-    // Keep the operator's machine on: Kubernetes takes five minutes to move a pod off a machine
-    // that is powered off.
+    // Do not power off the operator's Kubernetes node, because Kubernetes would take five minutes
+    // to move the operator elsewhere.
     let hosts = cluster.kubectl(&[
         "get",
         "pods",

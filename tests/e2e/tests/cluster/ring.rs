@@ -1,5 +1,5 @@
-//! The main path: a manifest becomes a ring that serves, and whose status shows what an
-//! administrator needs to know.
+//! Tests the normal case: applying a manifest creates a ring that serves, and its status shows what
+//! an administrator needs to know.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -28,8 +28,8 @@ fn three_zones_serve_what_one_rack_has_written() -> Result<()> {
     check_words(&shared.cluster, &ring)
 }
 
-/// Data that only one store has, as after a race of two writers in a classical ring, is reported,
-/// and repaired if allowed.
+/// Tests that a difference between replicas is reported, and that it is repaired if the spec allows
+/// that. In a leaderless ("classical") ring, two concurrent writers can cause such a difference.
 #[test]
 fn differences_are_told_and_repaired() -> Result<()> {
     let shared = SharedRing::get()?;
@@ -41,8 +41,8 @@ fn differences_are_told_and_repaired() -> Result<()> {
         ring.patch(&json!({"spec": {"compare": spec}}))
     };
     let was_ordered = ring.condition("OneOrder")?.1 != "EngineUnaware";
-    // Turn repairs off in the same change, so that the nodes have that setting before any key
-    // differs.
+    // Turn the automatic repair of differences off in the same patch, so that the nodes have that
+    // setting before the test makes any key differ.
     let spec = json!({"consistency": {"order": "Classical"}, "compare": {"repair": false}});
     ring.patch(&json!({"spec": spec}))?;
     wait_primaries(ring, uids.len(), Duration::from_mins(1))?;
@@ -63,8 +63,8 @@ fn differences_are_told_and_repaired() -> Result<()> {
     compare(true)?;
     wait_for("the replicas to be in sync", limit, || {
         let level = ring.condition("ReplicasLevel")?;
-        // Netflix's engine gives writes no sequence numbers, so the status can only say that no
-        // difference is known.
+        // Also accept the reason `NotNumbered`. Netflix's engine gives writes no sequence numbers,
+        // so the status can only say that no difference is known.
         Ok(holds(
             level.0 == "True" || level.1 == "NotNumbered",
             format!("{level:?}"),
@@ -121,7 +121,7 @@ fn check_tokens(ring: &TestRing) -> Result<()> {
     Ok(())
 }
 
-/// Data written through one rack is read through every rack.
+/// Checks that data written through one rack can be read through every rack.
 fn check_data(ring: &TestRing) -> Result<()> {
     let targets = ring.rack_targets()?;
     let keys = KEYS.to_string();
@@ -166,7 +166,8 @@ fn check_words(cluster: &TestCluster, ring: &TestRing) -> Result<()> {
     Ok(())
 }
 
-/// Tokens outlive the pods, the operator and the status they are written in.
+/// Tests that the nodes keep their tokens when the ring's status is wiped, even if pods and the
+/// operator restart meanwhile.
 #[test]
 fn tokens_survive_a_wiped_status() -> Result<()> {
     let shared = SharedRing::get()?;
@@ -182,7 +183,8 @@ fn tokens_survive_a_wiped_status() -> Result<()> {
         "-p",
         r#"{"status":null}"#,
     ];
-    // The restarted operator finds no tokens in the status, and some of the pods are new.
+    // Stop the operator, wipe the status and delete some pods. The restarted operator must then
+    // assign the same tokens without help from the status.
     operator.scale(0)?;
     shared.kubectl(&wipe)?;
     let gone = ["ring-dc1-a-0", "ring-dc1-a-1"];

@@ -1,4 +1,5 @@
-//! Measures how long a ring takes to start, compared with bare pods of the same images.
+//! Tests how long a ring takes to start, compared with "bare" pods that run the same images without
+//! an operator.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -17,8 +18,8 @@ const RECONCILE_CPU_THRESHOLD_SECONDS: f64 = 2.0;
 /// The time limit for a ring, or the bare pods, to be up.
 const WAIT_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// Six pods with the containers, volumes and probes of a ring's pods, and
-/// no operator that configures them.
+/// The manifest of the baseline: six pods with the containers, volumes and probes of a ring's pods,
+/// which no operator configures.
 fn bare(image: &str, store: &str) -> String {
     let security = "{allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}";
     format!(

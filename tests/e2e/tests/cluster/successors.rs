@@ -1,5 +1,5 @@
-//! The operator does not delete a healthy pod while its replacement could not start. It also keeps
-//! the fields that other tools write into the ring's objects.
+//! Tests that the operator does not delete a healthy pod if its replacement would fail to start.
+//! Also tests that the operator keeps the fields that other tools write into the ring's objects.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 const REPORT_TIMEOUT: Duration = Duration::from_mins(1);
 /// The time limit for replacing or resizing one pod.
 const CHANGE_TIMEOUT: Duration = Duration::from_mins(3);
-/// The only pod of a ring of one rack: without it the ring is down.
+/// The only pod of the test's ring. Deleting it takes the whole ring down.
 const POD: &str = "ring-dc1-a-0";
 
 /// A ring of one rack and one node. Its store has a limit and no request.
@@ -102,8 +102,8 @@ fn wait_replaced(ring: &TestRing<'_>, before: &BTreeMap<String, String>, what: &
     .map_err(|error| error.context(ring.describe()))
 }
 
-/// A user's mistake: an object that must exist first (if any), a change of the spec, and the
-/// expected message.
+/// A user's mistake to test. `there` is an object to create first, if any. `change` is the faulty
+/// change of the spec, and `words` are texts that the operator's message must contain.
 struct Slip {
     there: Option<Value>,
     change: Value,
@@ -212,7 +212,7 @@ fn a_healthy_pod_stays_while_no_other_can_come() -> Result<()> {
             let kind = there["kind"].as_str().context("a kind")?;
             world.kubectl(&["delete", kind, "slip"])?;
         }
-        // Reverting the change leaves nothing behind.
+        // Revert the faulty change. The ring must become healthy again, with the same pod.
         let back = json!([{"op": "replace", "path": "/spec", "value": declared}]).to_string();
         world.kubectl(&["patch", "dyn", "ring", "--type=json", "-p", &back])?;
         ring.wait_settled(1, CHANGE_TIMEOUT)?;
@@ -232,8 +232,8 @@ fn a_healthy_pod_stays_while_no_other_can_come() -> Result<()> {
 #[test]
 fn writes_of_other_tools_are_kept() -> Result<()> {
     let world = World::new("e2e-others")?;
-    // A `LimitRange` adds default resources to every container in the namespace that does not set
-    // its own.
+    // Create a `LimitRange`, so that Kubernetes adds default resources to every container in the
+    // namespace that does not set its own.
     world.apply(&json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "defaults"},
         "spec": {"limits": [{"type": "Container",
             "default": {"cpu": "1", "memory": "300Mi"}, "defaultRequest": {"cpu": "20m", "memory": "40Mi"}}]}}))?;

@@ -1,5 +1,5 @@
-//! The ring ends in the same state when the operator is killed after each write, when its
-//! requests fail, and when two operators have stale views.
+//! Tests that a ring reaches the same final state whatever faults hit the operator. The operator is
+//! killed after each write, or its requests fail, or two operators have stale views.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -13,7 +13,8 @@ use dynomite_e2e::trouble::Trouble;
 use dynomite_e2e::{Load, Namespace, Operator, TestCluster, TestRing, holds, wait_for};
 use serde_json::{Value, json};
 
-/// The time limit for a ring to be Ready, or rolled, in spite of the faults.
+/// The time limit for a ring to become Ready, or to finish a rolling restart, in spite of the
+/// faults.
 const COMPLETION_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// A small ring that has every kind of child object.
@@ -114,7 +115,8 @@ fn volumes(ring: &TestRing, cluster: &TestCluster) -> Result<Vec<Value>> {
     Ok(claims.into_iter().map(uid).collect())
 }
 
-/// Creates a ring, rolls a change through it, and returns its final objects.
+/// Creates a ring, applies a change that needs a rolling restart, and returns the ring's final
+/// objects.
 fn life(cluster: &TestCluster, namespace: &Namespace) -> Result<BTreeMap<String, Value>> {
     let ring = TestRing::manifest(cluster, namespace, RING)?;
     wait_for("the ring to be Ready", COMPLETION_TIMEOUT, || {

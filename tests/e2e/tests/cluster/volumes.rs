@@ -1,5 +1,5 @@
-//! Unavailable volumes and full disks are reported, survived, and healed without manual
-//! work on pods.
+//! Tests that a ring reports and survives unavailable volumes and full disks, and that it recovers
+//! without manual work on pods.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_mins(1);
 /// The time limit for a ring to recover.
 const RECOVERY_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// A ring of racks with one node each, and volumes of a class.
+/// The manifest of a ring with one node in each rack, and volumes of the `StorageClass` `class`.
 fn manifest(name: &str, racks: usize, class: &str) -> String {
     let racks: Vec<Value> = ["a", "b", "c"][..racks]
         .iter()
@@ -34,7 +34,7 @@ fn manifest(name: &str, racks: usize, class: &str) -> String {
     .to_string()
 }
 
-/// A `StorageClass` like the cluster's own, by another name.
+/// Creates a copy of the cluster's own `StorageClass` under another name.
 fn make_class(cluster: &TestCluster, name: &str) -> Result<()> {
     let mut class = cluster.json(&["get", "storageclass", "local"])?;
     class["metadata"] = json!({"name": name});
@@ -59,8 +59,8 @@ fn volume_that_cannot_be_bound_is_told_and_heals_when_it_can() -> Result<()> {
     let filled = Load::run(&["fill", "--target", &targets[0], "--keys", KEYS])?;
     assert_eq!(filled.acknowledged.to_string(), KEYS);
 
-    // One rack's volume is deleted, and cannot be provisioned again for a while. The other rack
-    // must keep serving.
+    // Delete the `StorageClass` and then one rack's volume, so that the volume cannot be
+    // provisioned again for a while. The other rack must keep serving.
     delete_class(&cluster, CLASS)?;
     let claim = "data-late-dc1-b-0";
     let gone = [
@@ -101,7 +101,7 @@ fn findings(ring: &TestRing, node: &str) -> Result<Vec<String>> {
 #[test]
 fn full_disk_is_told_costs_no_write_and_heals_with_room() -> Result<()> {
     const CLASS: &str = "e2e-small";
-    // Short runs cover full disks through the chaos test.
+    // Only long runs need this test, because the chaos test also covers full disks.
     let cluster = TestCluster::from_env()?;
     Operator::ensure(&cluster)?;
     let disks = SmallDisks::make(&cluster, CLASS, 1, 48)?;
@@ -126,8 +126,8 @@ fn full_disk_is_told_costs_no_write_and_heals_with_room() -> Result<()> {
     small_disk::free(&uids[victim])?;
     ring.wait_settled(3, RECOVERY_TIMEOUT)?;
 
-    // There is free space, but no free inode. So a node that restarts now cannot write its proof,
-    // the file that marks its data as complete.
+    // Use up all inodes, although the disk has free space, and restart the store. The node then
+    // cannot write its proof, the file that marks its data as complete.
     small_disk::fill_inodes(&uids[victim])?;
     harm::kill(&uids[victim], STORE)?;
     ring.wait_endpoint(victim, false, REPORT_TIMEOUT)?;
@@ -142,8 +142,8 @@ fn full_disk_is_told_costs_no_write_and_heals_with_room() -> Result<()> {
             counts.push(ring.redis_cli(pod, &["dbsize"])?);
         }
         let level = ring.condition("ReplicasLevel")?;
-        // Netflix's engine gives writes no sequence numbers, so only the stores' contents can be
-        // compared.
+        // Also accept the reason `NotNumbered`. Netflix's engine gives writes no sequence numbers,
+        // so only the stores' contents show whether its replicas are in sync.
         let told = level.0 == "True" || level.1 == "NotNumbered";
         let same = counts.iter().all(|count| count == &counts[0]);
         Ok(holds(same && told, format!("{counts:?}, {level:?}")))

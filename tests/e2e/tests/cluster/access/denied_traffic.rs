@@ -1,5 +1,5 @@
-//! Backup verifications and archive replays in a namespace whose network policies deny all traffic
-//! by default.
+//! Tests that backup verification and point-in-time recovery work in a namespace whose network
+//! policies deny all traffic by default.
 
 use anyhow::{Result, ensure};
 use dynomite_e2e::data::ask_engine;

@@ -1,5 +1,5 @@
-//! While applications use a ring, its passwords and TLS are turned on, rotated and turned off
-//! again.
+//! Tests that a ring's passwords and TLS can be turned on, rotated and turned off again while
+//! applications use the ring.
 
 mod denied_traffic;
 mod scene;
@@ -23,7 +23,8 @@ use serde_json::{Value, json};
 
 use self::scene::{CHANGE_TIMEOUT, DATA, Scene};
 
-/// Long enough for the applications of this test to notice a changed Secret on a busy machine.
+/// How long old and new credentials are both valid during a rotation. It is long enough for the
+/// test's applications to notice a changed Secret on a busy machine.
 const OVERLAP_SECONDS: u32 = 6;
 /// The promised time for a changed Secret to reach all nodes.
 const SECRET_PROPAGATION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -100,8 +101,8 @@ fn close_rotate_open(clients: &[&str]) -> Result<()> {
         "a packet holds data in clear"
     );
     scene.connect_by_uri(clients)?;
-    // Turn the network policy off. The walk calls every port, and its calls must fail for lack of
-    // credentials, not because of the policy.
+    // Turn the network policy off, because `walk` then calls every port without credentials. Those
+    // calls must fail for lack of credentials, and not because of the policy.
     scene.set_policy(&json!({"enabled": false}))?;
     scene.walk(&operator)?;
     scene.close_plain_port()?;
@@ -437,7 +438,8 @@ impl Scene<'_> {
         Ok(())
     }
 
-    /// The test simulates cert-manager, which has no image here.
+    /// Tests a ring with a certificate from cert-manager. The test plays the part of cert-manager
+    /// itself, because no image of cert-manager is available.
     fn use_cert_manager(&self) -> Result<()> {
         let version = json!({"name": "v1", "served": true, "storage": true,
             "schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}}});

@@ -1,4 +1,5 @@
-//! The rings of the test, their Secrets, and callers in the cluster's network.
+//! Provides the fixture for the tests of passwords and TLS: two rings, their Secrets, and clients
+//! in the cluster's network.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -20,7 +21,8 @@ use serde_json::{Value, json};
 pub const CHANGE_TIMEOUT: Duration = Duration::from_mins(2);
 /// The prefix of every key and value of the test.
 pub const DATA: &str = "plaintext-5d1c";
-/// How often the applications' copy of the Secret is refreshed.
+/// How often the test copies the ring's Secret into the file from which its applications read their
+/// credentials.
 const SECRET_COPY_INTERVAL: Duration = Duration::from_millis(300);
 
 pub type Entries = BTreeMap<String, String>;
@@ -29,7 +31,7 @@ pub struct Scene<'a> {
     pub cluster: &'a TestCluster,
     pub namespace: &'a Namespace,
     pub ring: TestRing<'a>,
-    /// A second ring. The first ring must reject its credentials.
+    /// A second ring, whose credentials the first ring must reject.
     pub other: TestRing<'a>,
     pub files: PathBuf,
 }
@@ -45,7 +47,8 @@ impl Scene<'_> {
             .apply(&self.namespace.name, &secret.to_string())
     }
 
-    /// Makes the operator read a ring's Secrets now.
+    /// Changes an annotation on the ring, which makes the operator read the ring's Secrets again at
+    /// once.
     pub fn annotate(ring: &TestRing<'_>) -> Result<()> {
         ring.patch(
             &json!({"metadata": {"annotations": {"example.com/changed": jiff::Timestamp::now()}}}),
@@ -120,7 +123,7 @@ impl Scene<'_> {
         Ok(serde_json::from_slice(&caller.output()?)?)
     }
 
-    /// The answers to Redis commands, from a client that knows this Secret for applications.
+    /// Sends Redis commands with the address and credentials in `secret`, and returns the replies.
     pub fn ask_redis(&self, secret: &Entries, commands: &str) -> Result<String> {
         let dial = Dial::by_secret(secret);
         let login = secret

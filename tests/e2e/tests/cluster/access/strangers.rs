@@ -1,4 +1,5 @@
-//! Calls every port and every route of every container without valid credentials.
+//! Tests authentication by calling every port and every HTTP route of every container without valid
+//! credentials.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,8 +15,8 @@ use serde_json::Value;
 
 use super::scene::{DATA, Scene};
 
-/// The source files that define routes. Every quoted path and word in them is tried as a route, so
-/// new routes are covered automatically.
+/// The source files that define HTTP routes. The test tries every quoted path and word in them as a
+/// route, so it covers new routes automatically.
 const SOURCES: [&str; 11] = [
     "crates/dynomite-api/src/contract/paths.rs",
     "crates/dynomite-sidecar/src/plain_port/mod.rs",
@@ -74,7 +75,8 @@ fn routes() -> Result<BTreeSet<String>> {
     Ok(routes)
 }
 
-/// The routes in one row of the manual's table of routes that need no credentials.
+/// Reads the HTTP routes in one row of the manual's table "What stays open", which lists the routes
+/// that need no credentials.
 fn documented(row: &str) -> Result<BTreeSet<String>> {
     let page = read("docs/reference/security.md")?;
     let (_, table) = page
@@ -121,7 +123,7 @@ fn http(method: &str, path: &str, token: Option<&str>) -> String {
     )
 }
 
-/// A request in the peer protocol.
+/// Encodes a command as a request in the protocol that engines speak to each other.
 fn frame(words: &[&str]) -> String {
     let words = words
         .iter()
@@ -167,7 +169,8 @@ impl Scene<'_> {
         })
     }
 
-    /// Every way to call a port without valid credentials.
+    /// The connection settings for every way to call `port` without valid credentials, such as with
+    /// another ring's certificate or an expired one.
     fn strangers(&self, port: u16) -> Result<Vec<Dial>> {
         let with_tls = self.dial(port, true, None)?;
         let identities = [
@@ -210,8 +213,8 @@ impl Scene<'_> {
         Ok(answering)
     }
 
-    /// Checks that the port without TLS serves exactly the routes in these rows of the manual's
-    /// table.
+    /// Checks that the port without TLS serves exactly the routes that the manual's table "What
+    /// stays open" lists in `rows`.
     pub fn walk_plain_port(&self, token: Option<&str>, rows: &[&str]) -> Result<()> {
         let rows: Vec<_> = rows
             .iter()
@@ -219,8 +222,8 @@ impl Scene<'_> {
             .collect::<Result<_>>()?;
         let listed: BTreeSet<String> = rows.into_iter().flatten().collect();
         let mut open = self.answering(&[self.dial(8080, false, None)?], token)?;
-        // The paths of Dynomite-manager are case-insensitive, and are also accepted without
-        // `/REST`.
+        // Normalise the paths before comparing them. The routes that imitate Netflix's sidecar,
+        // Dynomite-manager, are case-insensitive and also work without `/REST`.
         open = open
             .iter()
             .map(|path| path.to_lowercase().replace("/rest", ""))

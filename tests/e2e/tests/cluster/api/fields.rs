@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 use super::server::Server;
 use super::slips::narrowed;
 
-/// Two rings that use every field, with different values.
+/// Two example manifests of a ring. Together with their variants below, they set every field. The
+/// two examples use different values for each field.
 const EXAMPLES: [&str; 2] = [
     include_str!("every-field-1.yaml"),
     include_str!("every-field-2.yaml"),
@@ -18,22 +19,23 @@ const EXAMPLES: [&str; 2] = [
 
 /// Fields that cannot have different values in the two examples.
 const ONE_VALUE: &[&str] = &[
-    // The other kinds exclude fields of the examples; see `store_kinds`.
+    // The other kinds of store reject some fields that the examples set. The module `store_kinds`
+    // tests those kinds.
     "spec.store.kind",
-    // The fields of a load balancer are allowed with one type only.
+    // The examples set load balancer fields, which only one Service type allows.
     "spec.service.type",
     "spec.gateway.type",
     // This field is either true or absent.
     "spec.bootstrap.restoreFrom.from.latest",
-    // `tolerationSeconds` is allowed with only one effect.
+    // The examples set `tolerationSeconds`, which only one effect allows.
     "spec.racks[].tolerations[].effect",
     // Kubernetes supports only one field of a node in `matchFields`.
     "spec.pod.affinity.nodeAffinity.preferredDuringSchedulingIgnoredDuringExecution[].preference.matchFields[].key",
     "spec.pod.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms[].matchFields[].key",
 ];
 
-/// Exactly one of these fields may be set. The examples use the first; the alternatives
-/// follow, each with two values.
+/// The JSON pointer to an object in which exactly one field may be set. The examples use one of its
+/// fields. `instead` returns the alternatives, each with two values.
 const ONE_OF: &str = "/spec/bootstrap/restoreFrom/from";
 
 fn instead() -> Vec<[Value; 2]> {
@@ -76,7 +78,8 @@ pub(super) fn leaves(schema: &Value, path: &str, into: &mut BTreeSet<String>) {
     }
 }
 
-/// The values that a document has at each leaf path, with the JSON pointer to the first value.
+/// For each leaf path of the schema, the JSON pointer to its first value in `document`, and all its
+/// values there.
 fn values<'a>(
     document: &'a Value,
     leaf_paths: &BTreeSet<String>,
@@ -124,8 +127,8 @@ fn impossible(value: &Value) -> Value {
     }
 }
 
-/// The example as a ring that is periodically refreshed from another ring's backups. Such a ring
-/// may have neither backup schedules nor remote datacenters.
+/// A variant of the example that is periodically restored from another ring's backups
+/// (`spec.refresh`). Such a ring may have neither backup schedules nor remote datacenters.
 fn refreshed(mut example: Value, side: usize) -> Result<Value> {
     let refresh = [
         json!({"cron": "1 2 * * *", "timeZone": "Europe/Berlin", "startingDeadlineSeconds": 100,
@@ -142,14 +145,15 @@ fn refreshed(mut example: Value, side: usize) -> Result<Value> {
     Ok(example)
 }
 
-/// The example with a certificate from a Secret, which excludes an issuer.
+/// A variant of the example that takes its TLS certificate from a Secret. Such a ring cannot also
+/// name an issuer.
 fn with_own_certificate(mut example: Value, side: usize) -> Value {
     example["spec"]["tls"] = json!({"certificateSecret": (["blue", "green"][side])});
     example
 }
 
-/// The example with a home datacenter, which rules out `order: Classical` and unlinked remote
-/// datacenters.
+/// A variant of the example with a home datacenter. Such a ring cannot use `order: Classical`, and
+/// cannot have remote datacenters without a `linkSecret`.
 fn with_home(mut example: Value, side: usize) -> Value {
     let (spec, epoch) = (&mut example["spec"], side + 1);
     spec["home"] = json!({"datacenter": spec["datacenter"], "epoch": epoch, "forceEpoch": epoch});
@@ -161,8 +165,8 @@ fn with_home(mut example: Value, side: usize) -> Value {
     example
 }
 
-/// The example with a Redis module, which also needs `order: One` and no unlinked remote
-/// datacenters.
+/// A variant of the example with a Redis module. Such a ring needs `order: One`, and cannot have
+/// remote datacenters without a `linkSecret`.
 fn with_module(mut example: Value, side: usize) -> Value {
     let (spec, name) = (&mut example["spec"], ["JSON", "Bloom"][side]);
     spec["store"]["modules"] = json!([{"name": name, "path": format!("/lib/{name}.so")}]);
@@ -171,8 +175,8 @@ fn with_module(mut example: Value, side: usize) -> Value {
     example
 }
 
-/// The example with a `durability`. `Disk` needs `order: One` and volumes, which only the first
-/// example has.
+/// A variant of the example that sets `durability`. Only the first example gets the value `Disk`,
+/// because that needs `order: One` and volumes.
 fn with_durability(mut example: Value, side: usize) -> Value {
     let spec = &mut example["spec"];
     spec["consistency"]["durability"] = json!(["Disk", "Memory"][side]);
@@ -181,7 +185,8 @@ fn with_durability(mut example: Value, side: usize) -> Value {
     example
 }
 
-/// The first example with an archive, which needs volumes and `order: One`.
+/// A variant of the first example that archives its writes for point-in-time recovery. Such a ring
+/// needs volumes and `order: One`.
 fn with_log(side: usize) -> Result<Value> {
     let mut example = with_durability(serde_yaml::from_str(EXAMPLES[0])?, side);
     let backup = &mut example["spec"]["backup"];
@@ -192,8 +197,9 @@ fn with_log(side: usize) -> Result<Value> {
     Ok(example)
 }
 
-/// All forms of each example: unchanged, refreshed, with its own certificate, with a home, with a
-/// module, with a durability, with an archive, and with each alternative of [`ONE_OF`].
+/// Returns each of the two examples with all its variants. The variants set fields that conflict
+/// with the plain example: a refresh from backups, a certificate Secret, a home, a module, a
+/// durability, a write archive, and each alternative of [`ONE_OF`].
 pub(super) fn examples() -> Result<[Vec<Value>; 2]> {
     let mut all = [Vec::new(), Vec::new()];
     for (side, text) in EXAMPLES.into_iter().enumerate() {
@@ -215,8 +221,8 @@ pub(super) fn examples() -> Result<[Vec<Value>; 2]> {
     Ok(all)
 }
 
-/// For each leaf path: the first form that sets the field, the JSON pointer to the field, and its
-/// values in all forms.
+/// For each field in `paths`, returns the first manifest in `forms` that sets the field, the JSON
+/// pointer to the field, and the field's values in all manifests.
 pub(super) fn found<'a>(
     forms: &'a [Value],
     paths: &BTreeSet<String>,

@@ -22,7 +22,8 @@ fn valid() -> Value {
         "kind": "DynomiteCluster",
         "metadata": {"name": "ring"},
         "spec": {
-            // Paused, so that an operator that other tests have installed leaves this ring alone.
+            // Pause the ring, so that it is left alone by any operator that other tests have
+            // installed.
             "paused": true,
             "nodesPerRack": 2,
             "racks": [{"name": "dc1-a"}, {"name": "dc1-b"}, {"name": "dc1-c"}],
@@ -58,8 +59,8 @@ fn refusal(cluster: &TestCluster, namespace: &str, manifest: &Value) -> Result<O
     Ok((!output.success).then_some(output.stderr))
 }
 
-/// A spec with a `refresh` and a backup store for it. `change` and `backup` are merged into those
-/// two sections.
+/// Builds a spec with the sections `refresh` (periodic restore from another ring's backups) and
+/// `backup`. `change` is merged into the first section, and `backup` into the second.
 fn refresh(change: &Value, backup: &Value) -> Value {
     let refresh = json!({"cron": "0 5 * * 1", "sourceCluster": {"name": "other"}});
     let stores = json!({"stores": [{"name": "main", "s3": {"bucket": "abc"}}]});
@@ -449,7 +450,7 @@ fn wrong_as_a_change() -> Vec<(&'static str, Value, &'static [&'static str])> {
     ]
 }
 
-/// Changes that are allowed only until the ring has served.
+/// Changes that are rejected once the ring has served clients, although they are allowed before.
 fn wrong_once_served() -> Vec<(&'static str, Value, &'static [&'static str])> {
     let storage = |patch: Value| json!({"spec": {"storage": patch}});
     vec![
@@ -466,7 +467,8 @@ fn wrong_once_served() -> Vec<(&'static str, Value, &'static [&'static str])> {
     ]
 }
 
-/// Returns one line for each row that was not rejected with the expected error.
+/// Sends each row's patch with `ask`. Returns a message for each row that the API server did not
+/// reject with the expected error.
 fn expect_refusals(
     ask: impl Fn(&Value) -> Result<Answer>,
     rows: Vec<(&'static str, Value, &'static [&'static str])>,
@@ -491,7 +493,8 @@ fn invalid_manifests_are_refused_with_the_field_and_the_remedy() -> Result<()> {
     let server = Server::new("e2e-api-invalid")?;
     let create = |patch: &Value| server.try_create(&merged(valid(), patch));
     let mut wrong = expect_refusals(create, wrong_at_creation())?;
-    // The server would drop an unknown field, unless the client asks for the check, as kubectl does.
+    // Test an unknown field through kubectl, which asks for strict validation. Without that, the
+    // API server would silently drop the field.
     let unknown = merged(valid(), &json!({"spec": {"replicas": 3}}));
     let said = refusal(&server.cluster, "default", &unknown)?.unwrap_or_default();
     assert!(said.contains("spec.replicas"), "{said}");
@@ -533,7 +536,7 @@ fn the_size_changes_by_kubectl_scale_and_takes_tokens_along() -> Result<()> {
     Ok(())
 }
 
-/// Users can apply each example as it is.
+/// Tests that the API server accepts each file in `deploy/examples` unchanged.
 #[test]
 fn every_example_is_accepted() -> Result<()> {
     let root = dynomite_e2e::cluster::variable("DYNOMITE_E2E_ROOT")?;

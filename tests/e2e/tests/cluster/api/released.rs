@@ -1,5 +1,5 @@
-//! An upgrade from the released CRDs: manifests that worked are still accepted, and every stored
-//! object can still be changed.
+//! Tests an upgrade from the CRDs of an earlier release. Manifests that worked must still be
+//! accepted, and every stored object must still be changeable.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use super::{fields, merged, suggestions, valid};
 
 const RELEASED: &str = include_str!("released-crds.yaml");
 
-/// Fields that may be validated more strictly than in the release, because the typos that the
-/// release accepted never worked.
+/// Fields that the current CRDs may validate more strictly than the earlier release. That release
+/// accepted typos in them, but a ring with such a typo never worked.
 const STRICTER: &[&str] = &[
     // With a typo in these fields, no pod could be created or started.
     ".image",
@@ -28,7 +28,7 @@ const STRICTER: &[&str] = &[
     ".region",
 ];
 
-/// Unusual specs with which a ring worked.
+/// Unusual specs that worked in the earlier release, and so must still be accepted.
 fn working_specs() -> Vec<Value> {
     let resources = |resources: Value| json!({"store": {"resources": resources}});
     let seeds = |seeds: &[&str]| json!({"remoteDatacenters": [{"name": "dc2", "seeds": seeds}]});
@@ -51,7 +51,8 @@ fn working_specs() -> Vec<Value> {
     ]
 }
 
-/// Unusual values that worked, each with the suffix of its field's path.
+/// Unusual values that worked in the earlier release. Each pair has the end of a field's path, and
+/// the value.
 const WORKING_TEXTS: &[(&str, &str)] = &[
     (".image", "Registry.example:5000/a__b/c--d:V_1.0"),
     (".image", "[2001:db8::1]:5000/redis"),
@@ -87,7 +88,7 @@ impl Case {
     }
 }
 
-/// Cases that the release is known to accept.
+/// Manifests that the earlier release is known to accept.
 fn known_cases() -> Result<Vec<Case>> {
     let mut cases: Vec<_> = working_specs()
         .iter()
@@ -104,8 +105,8 @@ fn known_cases() -> Result<Vec<Case>> {
         ]);
     cases.extend(broken.map(|spec| Case::of_spec(&spec, false)));
     let examples = fields::examples()?;
-    // Skip examples that restore to a `time`: the release drops that unknown field, and then finds
-    // no restore source.
+    // Skip examples that restore to a `time`. The earlier release does not know that field and
+    // drops it, and then rejects the manifest for having no restore source.
     cases.extend(
         examples
             .iter()
@@ -124,7 +125,8 @@ fn known_cases() -> Result<Vec<Case>> {
     Ok(cases)
 }
 
-/// Typos in every field that has validation rules. The release accepts some of them.
+/// Manifests with typos in each field that has validation rules. The earlier release accepts some
+/// of them.
 fn slip_cases() -> Result<Vec<Case>> {
     let mut cases = Vec::new();
     for field in all_fields()?.iter().filter(|field| !field.is_free_text()) {
@@ -137,8 +139,8 @@ fn slip_cases() -> Result<Vec<Case>> {
     Ok(cases)
 }
 
-/// Renames a kind for this test. Other tests need the real CRDs to stay unchanged, and no operator
-/// may see these objects.
+/// Renames a resource kind, so that this test works on its own copies of the CRDs. Other tests need
+/// the real CRDs to stay unchanged, and no operator may see this test's objects.
 fn test_kind(kind: &Value) -> String {
     kind.as_str()
         .unwrap_or_default()
@@ -153,8 +155,8 @@ fn renamed(mut definition: Value) -> Value {
     definition
 }
 
-/// A patch that changes the neighbours of the fields that may hold a typo, in the same maps and
-/// list elements.
+/// Builds a patch that leaves any stored typo in place, but changes other fields in the same maps
+/// and list elements.
 fn other_fields(stored: &Value) -> Value {
     let mut spec = stored["spec"].clone();
     let resources =
@@ -183,8 +185,8 @@ fn upgrade(server: &Server) -> Result<()> {
     for definition in dynomite_api::crd::definitions() {
         let definition = renamed(json!(definition));
         server.define(&definition)?;
-        // The release rejects each of these typos by quoting a regular expression. So a readable
-        // error shows that the new rules apply.
+        // Detect the new rules by sending typos. The earlier release rejects them by quoting a
+        // regular expression, so a readable error shows that the new rules apply.
         let probe = json!({"kind": definition["spec"]["names"]["kind"], "spec": {
             "cluster": "A", "from": {"latest": true}, "pod": {"labels": {"a": "a b"}},
         }});
@@ -234,7 +236,8 @@ fn released_manifests_are_accepted_and_stored_objects_stay_editable() -> Result<
             ("status", server.try_patch(object, "/status", &status)?),
         ];
         if case.worked {
-            // The stored spec lacks the fields that the release did not have.
+            // Create the object again from its stored spec, which lacks the fields that the earlier
+            // release did not know.
             let mut again = object.clone();
             again["metadata"] = json!({"name": "again"});
             answers.push(("creation", server.try_create(&again)?));

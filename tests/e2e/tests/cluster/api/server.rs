@@ -1,4 +1,5 @@
-//! Requests to the API server without kubectl, for tests that send thousands.
+//! Sends requests directly to the API server, because kubectl is too slow for tests that send
+//! thousands.
 
 use std::fmt;
 use std::sync::{Mutex, PoisonError};
@@ -60,8 +61,8 @@ impl Refusal {
     }
 }
 
-/// The cluster, with all our CRDs. The server takes seconds to compile their rules, so only the
-/// first test applies them.
+/// Returns the test cluster, with all our CRDs applied. Only the first call applies them, because
+/// the API server takes seconds to compile their validation rules.
 pub fn cluster_with_definitions() -> Result<TestCluster> {
     static IS_DEFINED: Mutex<bool> = Mutex::new(false);
     let cluster = TestCluster::from_env()?;
@@ -70,8 +71,8 @@ pub fn cluster_with_definitions() -> Result<TestCluster> {
         for definition in dynomite_api::crd::definitions() {
             define(&cluster, &json!(definition))?;
         }
-        // A new kind appears in API discovery only a moment after the server accepts objects of
-        // that kind.
+        // Wait for API discovery, because it lists a new kind only a moment after the server starts
+        // to accept objects of that kind.
         wait_for("the kind to be listed", Duration::from_mins(1), || {
             cluster.kubectl(&["explain", "dyn"]).map(Ok)
         })?;
@@ -99,7 +100,8 @@ impl Server {
     pub fn new(namespace: &str) -> Result<Self> {
         let cluster = cluster_with_definitions()?;
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        // Another test may have installed the provider already.
+        // Ignore the error, because another test may have installed the TLS crypto provider
+        // already.
         let _ = dynomite_tls::provider().install_default();
         let client = runtime.block_on(async {
             let file = Kubeconfig::read_from(cluster.kubeconfig())?;
@@ -136,7 +138,8 @@ impl Server {
         self.post(manifest, "?dryRun=All&fieldValidation=Strict")
     }
 
-    /// Merges a patch into an object, or with `suffix` into its `/status`.
+    /// Applies a merge patch to an object. To patch the status subresource, pass `/status` as
+    /// `suffix`.
     pub fn patch(&self, object: &Value, suffix: &str, patch: &Value) -> Result<Answer> {
         let name = object["metadata"]["name"].as_str().context("a name")?;
         let request = http::Request::patch(format!("{}/{name}{suffix}", self.collection(object)?));

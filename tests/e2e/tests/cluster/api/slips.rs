@@ -14,7 +14,8 @@ use serde_json::{Value, json};
 use super::fields;
 use super::server::Server;
 
-/// Parts of the paths of fields that accept any text.
+/// Fields that accept any text, so that the API server cannot reject typos in them. Each entry is a
+/// part of a field's path.
 const FREE_TEXT: &[&str] = &[
     // Names of other objects: the operator looks the object up, and reports if it is missing.
     ".restoreFrom.store",
@@ -25,7 +26,7 @@ const FREE_TEXT: &[&str] = &[
     ".manager.datacenter",
     ".manager.rack",
     "spec.nodes",
-    // Each storage provider has its own format.
+    // The format of these fields differs between storage providers.
     ".roleArn",
     ".audience",
     // The operator validates these fields, and reports errors in the status.
@@ -50,8 +51,8 @@ const FREE_TEXT: &[&str] = &[
     ".annotations",
 ];
 
-/// Large sections of a ring's spec, each with the other sections that share a validation rule with
-/// it.
+/// The large sections of a ring's spec, which `narrowed` may remove. Each is listed with the other
+/// sections that share a validation rule with it.
 const LARGE_PARTS: &[(&str, &[&str])] = &[
     ("/spec/access", &[]),
     ("/spec/backup", &["/spec/racks", "/spec/refresh"]),
@@ -70,8 +71,8 @@ const LARGE_PARTS: &[(&str, &[&str])] = &[
     ("/spec/tls", &[]),
 ];
 
-/// The manifest without the large sections that do not affect the field at `pointer`. The server
-/// would otherwise validate them again for each of a thousand typos.
+/// Removes the large sections that do not affect the field at `pointer` from a manifest. This saves
+/// time, because the API server would validate them again for each of a thousand typos.
 pub fn narrowed(manifest: &Value, pointer: &str) -> Value {
     let mut manifest = manifest.clone();
     for (part, related) in LARGE_PARTS {
@@ -88,12 +89,12 @@ pub fn narrowed(manifest: &Value, pointer: &str) -> Value {
     manifest
 }
 
-/// A field in a valid manifest.
+/// A field to try typos in, together with a valid manifest that sets the field.
 pub struct Field {
-    /// As in `spec.racks[].name`.
+    /// The field's path, such as `spec.racks[].name`.
     pub path: String,
     pointer: String,
-    /// The value that the manifest has.
+    /// The field's correct value in the manifest.
     pub right: Value,
     manifest: Value,
 }
@@ -113,7 +114,7 @@ impl Field {
     }
 }
 
-/// Manifests that together use every field of a kind.
+/// Manifests that together set every field of the custom resource `kind`.
 fn manifests(kind: &str) -> Result<Vec<Value>> {
     let [rings, _] = fields::examples()?;
     let specs = match kind {

@@ -1,4 +1,4 @@
-//! The API server and the operator refuse the same fields for each kind of store.
+//! Tests that the API server and the operator reject the same fields for each kind of store.
 
 use anyhow::{Context as _, Result};
 use dynomite_api::contract::StoreKind;
@@ -16,7 +16,7 @@ fn ring(kind: StoreKind, fields: &Value) -> Value {
     merged(ring, &json!({"spec": fields}))
 }
 
-/// Fields that Redis accepts, and the kinds that refuse them.
+/// Spec patches that are valid with Redis, each with the kinds of store that reject it.
 fn cases() -> Vec<(Value, &'static str)> {
     let certificates = json!({"clientCertificates": {"caSecret": "ca", "required": true}});
     let backup = json!({"stores": [{"name": "main", "local": {"claimName": "backups"}}]});

@@ -1,4 +1,4 @@
-//! Argo CD must see no difference between a stored object and its manifest.
+//! Tests that Argo CD would see no difference between a stored object and its manifest.
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 use super::server::Server;
 use super::{fields, merged, valid};
 
-/// Argo CD applies the manifest to a custom resource as a merge patch, and compares the result with
-/// the resource. So the server may add defaults to a map, but a list must stay exactly as it is in
-/// the manifest.
+/// Imitates Argo CD's diff, which applies the manifest to the stored resource as a merge patch, and
+/// compares the result with the stored resource. A merge patch replaces a list as a whole. So the
+/// API server may add defaults to a map, but must leave each list exactly as it is in the manifest.
 #[test]
 fn a_stored_ring_with_a_backup_does_not_differ_from_its_manifest() -> Result<()> {
     let server = Server::new("e2e-api-stored")?;

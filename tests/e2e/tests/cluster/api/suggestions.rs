@@ -1,4 +1,5 @@
-//! Implausible amounts and names are refused with a suggestion.
+//! Tests that the API server rejects implausible amounts and names, and suggests the value that was
+//! probably meant.
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};

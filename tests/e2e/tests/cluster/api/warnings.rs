@@ -1,4 +1,4 @@
-//! The warnings of the chart's admission policy, as a user sees them with `kubectl apply`.
+//! Tests the warnings of the chart's admission policy, as a user sees them with `kubectl apply`.
 
 use std::time::Duration;
 
@@ -27,7 +27,8 @@ fn apply_warns_of_unsafe_settings_and_refuses_none() -> Result<()> {
     let installed = cluster.try_kubectl(&["apply", "-f", "-"], Some(&policy))?;
     ensure!(installed.success, "{}", installed.stderr);
     let apply = |patch: &Value, dry_run: &str| -> Result<Vec<&str>> {
-        // A merge patch cannot set a null, which is what a template renders for an empty value.
+        // Replace the placeholder `EMPTY` with null, which a template renders for an empty value. A
+        // merge patch cannot set a null directly.
         let manifest = merged(valid(), patch)
             .to_string()
             .replace("\"EMPTY\"", "null");

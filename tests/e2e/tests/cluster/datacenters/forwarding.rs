@@ -1,5 +1,6 @@
-//! Two datacenters without a home: replication in both directions, a partition and its healing,
-//! discovery by URL, and no warm-up across datacenters.
+//! Tests two datacenters that replicate to each other without a home. It covers replication in both
+//! directions, a partition and its healing, and discovery by URL. It also checks that a node never
+//! warms up from another datacenter.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,18 +13,19 @@ use dynomite_e2e::{Load, TestCluster, TestRing, holds, prepare, wait_for};
 use serde_json::json;
 
 const NAMESPACE: &str = "e2e-datacenters";
-/// The time limit for a write, or a node, to be known everywhere.
+/// The time limit for a write to reach all nodes, or for all nodes to discover a new node.
 const REPLICATION_TIMEOUT: Duration = Duration::from_mins(1);
 const FAR: &str = "far-dc2-a-0";
 
-/// The keys with a prefix in a node's own store. Both rings share a namespace, so `pod` may belong
-/// to either.
+/// The keys that begin with `word` in the store of `pod`. The pod may belong to either of the two
+/// rings, because they share a namespace.
 fn keys(ring: &TestRing, pod: &str, word: &str) -> Result<BTreeSet<String>> {
     let text = ring.redis_cli(pod, &["keys", &format!("{word}:*")])?;
     Ok(text.lines().map(str::to_owned).collect())
 }
 
-/// Writes through a ring for a moment.
+/// Writes keys that begin with `word` through a ring for two seconds, and returns the number of
+/// acknowledged writes.
 fn write(ring: &TestRing, word: &str) -> Result<u64> {
     let targets = ring.rack_targets()?.join(",");
     let load = Load::writing(ring, &targets, word, &["--seconds", "2"])?;
@@ -47,9 +49,9 @@ fn wait_in_sync(ring: &TestRing, from: &str, to: &str, word: &str) -> Result<usi
     )
 }
 
-/// Waits until all writes of a load through `ring` are replicated from the node `from` to the nodes
-/// `to`. Each attempt uses new keys, because a write that was not replicated in an earlier attempt
-/// never arrives.
+/// Writes through `ring` repeatedly, until all writes of one attempt are replicated from the node
+/// `from` to the nodes `to`. Each attempt uses new keys, because a write that was not replicated in
+/// an earlier attempt never arrives.
 fn wait_forwarded(ring: &TestRing, from: &str, to: &[&str], word: &str) -> Result<()> {
     let mut attempt = 0;
     wait_for(
@@ -85,7 +87,8 @@ fn two_datacenters_replicate_and_never_copy_from_afar() -> Result<()> {
         Load::wait_routed(&target)?;
     }
 
-    // Until the rings have discovered each other, a write reaches only its own datacenter.
+    // Wait until the rings have discovered each other, because until then a write reaches only its
+    // own datacenter.
     wait_forwarded(&near, "near-dc1-a-0", &[FAR], "hello")?;
     wait_forwarded(&far, FAR, &["near-dc1-a-0", "near-dc1-b-0"], "reply")?;
     for ring in [&near, &far] {
@@ -111,8 +114,9 @@ fn two_datacenters_replicate_and_never_copy_from_afar() -> Result<()> {
     far.wait_ready()?;
     wait_forwarded(&near, "near-dc1-a-0", &[FAR], "again")?;
 
-    // A restarted store uses only its own datacenter's data, here its own volume. So the writes
-    // that it missed during the partition must still be missing afterwards.
+    // Check that the writes which the store missed during the partition are still missing after its
+    // restart. A restarted store recovers only from its own datacenter, in this case from its own
+    // volume.
     let before = keys(&near, FAR, "alone")?;
     let written = keys(&near, "near-dc1-a-0", "alone")?;
     assert!(
@@ -127,7 +131,8 @@ fn two_datacenters_replicate_and_never_copy_from_afar() -> Result<()> {
     namespace.delete(Duration::from_mins(2))
 }
 
-/// A ring's view of its remote datacenter: the addresses, and whether it answers.
+/// What a ring's status reports about its remote datacenter: the addresses of its nodes, and the
+/// status of the condition `RemotesKnown`.
 fn followed(ring: &TestRing) -> Result<(BTreeSet<String>, String)> {
     let ring = ring.get()?;
     let nodes = ring["status"]["remoteDatacenters"][0]["nodes"].as_array();
@@ -147,8 +152,9 @@ fn wait_followed(near: &TestRing, wanted: &BTreeSet<String>, answers: &str) -> R
     .map_err(|error| error.context(near.describe()))
 }
 
-/// The near ring knows the far ring only by its `describe` URL. It must discover an added rack and
-/// a replaced pod, and must keep the known addresses while the URL does not answer.
+/// Tests discovery of a remote datacenter by URL. The ring `near` knows the ring `far` only by its
+/// `describe` URL. `near` must discover an added rack and a replaced pod, and must keep the known
+/// addresses while the URL does not answer.
 fn follow(cluster: &TestCluster, near: &TestRing, far: &TestRing) -> Result<()> {
     let url = |name: &str| {
         let host = format!("{name}.{NAMESPACE}.svc.cluster.local:8080");

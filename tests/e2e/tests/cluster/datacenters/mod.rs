@@ -1,4 +1,4 @@
-//! Rings in two datacenters.
+//! Tests rings in two datacenters.
 
 mod forwarding;
 mod home;

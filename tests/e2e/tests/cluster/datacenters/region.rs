@@ -1,5 +1,5 @@
-//! One simulated region: a ring whose published address is a relay, which adds latency and forwards
-//! to the ring's gateway Service.
+//! Simulates a distant region for tests. The region is a ring that other regions reach through a
+//! TCP relay. The relay adds latency, and forwards to the ring's gateway Service.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -20,7 +20,7 @@ pub fn tokens() -> usize {
     if test_tier::is_long() { 2 } else { 1 }
 }
 
-/// Cuts the regions off from each other until it is dropped.
+/// Keeps the regions disconnected from each other until this value is dropped.
 pub struct Partition;
 
 impl Partition {
@@ -50,7 +50,8 @@ pub struct Region<'a> {
 }
 
 impl<'a> Region<'a> {
-    /// The rings and racks of all regions have the same names, as when one manifest is applied everywhere.
+    /// Creates a region's ring. The rings and racks of all regions get the same names, as when one
+    /// manifest is applied everywhere.
     pub fn create(
         cluster: &'a TestCluster,
         namespace: &'a Namespace,
@@ -58,8 +59,8 @@ impl<'a> Region<'a> {
         port: u16,
         size: usize,
     ) -> Result<Self> {
-        // The relay runs in the control plane's network, so it has the same IP address as the API
-        // server.
+        // Use the API server's IP address as the address of the latency relay, because the relay
+        // runs in the control plane's network.
         let slice = cluster.json(&["get", "endpointslice", "kubernetes", "-n", "default"])?;
         let host = slice["endpoints"][0]["addresses"][0].as_str();
         let address = endpoint(host.context("an address")?, port);
@@ -135,7 +136,8 @@ impl<'a> Region<'a> {
         )
     }
 
-    /// Starts a client that sends every kind of plain write, to the same keys in every region.
+    /// Starts a client that writes the same keys in every region. It sends every kind of write that
+    /// a follower region may acknowledge locally.
     pub fn start_sharing(&self, stage: &str) -> Result<Load> {
         let target = service(self.namespace, "ring", 8102)?;
         Load::start_program(
@@ -151,7 +153,8 @@ impl<'a> Region<'a> {
         ))
     }
 
-    /// Waits until each engine's report on its local writes satisfies `is_wanted`.
+    /// Waits until the `localWrites` part of each engine's report satisfies `is_wanted`. That part
+    /// describes the writes that this region has acknowledged without the home.
     pub fn wait_journals(&self, what: &str, is_wanted: impl Fn(&Value) -> bool) -> Result<()> {
         self.ring.pod_uids()?.keys().try_for_each(|pod| {
             wait_for(what, WAIT_TIMEOUT, || {
@@ -163,7 +166,7 @@ impl<'a> Region<'a> {
         })
     }
 
-    /// The counters in the stores of one rack.
+    /// Reads the test's counters, by key, from the stores of rack `a`.
     pub fn counters(&self) -> Result<BTreeMap<String, u64>> {
         let mut all = BTreeMap::new();
         for ordinal in 0..self.size()? {
@@ -175,7 +178,8 @@ impl<'a> Region<'a> {
         Ok(all)
     }
 
-    /// The last warm-up of each pod, for the pods where that was a full copy.
+    /// The report of the last warm-up of each pod, but only for the pods whose last warm-up was a
+    /// full copy.
     pub fn copies(&self) -> Result<BTreeMap<String, Value>> {
         let mut copies = BTreeMap::new();
         for pod in self.ring.pod_uids()?.into_keys() {

@@ -1,5 +1,5 @@
-//! A ring with an archive and `durability: Disk` is upgraded and rolled back. Both features need
-//! release 0.4 or later.
+//! Tests the upgrade and the rollback of a ring with `durability: Disk` and a write archive for
+//! point-in-time recovery. Both features need release 0.4 or later.
 
 use anyhow::{Result, ensure};
 use dynomite_e2e::data::{self, DataDigest};
@@ -13,7 +13,7 @@ use super::{COMPLETION_TIMEOUT, PODS, World, manifest, no_write_is_lost};
 use crate::durability::wait_durable;
 use crate::snapshots::point_in_time::wait_for_window;
 
-/// A time without writes, and the ring's data at that time.
+/// A point in time to restore to, and the digest of the ring's data at that time.
 type Moment = (Timestamp, DataDigest);
 
 impl World<'_> {
@@ -33,7 +33,8 @@ impl World<'_> {
         wait_for_window(&self.ring, begun)
     }
 
-    /// Kills all processes under load. The replacement pods run the same image.
+    /// Kills all processes of the ring under load, and checks that the ring recovers. The
+    /// replacement pods run the same image.
     fn outlives_a_crash(&self, name: &str) -> Result<()> {
         let (pods, load) = (self.ring.pod_uids()?, Load::new_keys(&self.ring, name, 2)?);
         let line = format!("EXISTS {name}:1:250\n");

@@ -1,7 +1,8 @@
-//! Upgrade tests: the rings, volumes and backups of an older release must still work with this
-//! release. Run them with `cargo xtask test e2e --from COMMIT`.
+//! Tests that the rings, volumes and backups of an older release still work with this release. Run
+//! these tests with `cargo xtask test e2e --from COMMIT`.
 //!
-//! If `DYNOMITE_E2E_RECORD` is set to a folder, the test also saves that release's documents there.
+//! If `DYNOMITE_E2E_RECORD` is set to a folder, the test also saves samples of the older release's
+//! resources and reports there.
 
 mod archive;
 
@@ -55,15 +56,17 @@ fn earlier_release_knows(field: &str) -> Result<bool> {
     Ok(std::fs::read_to_string(definition)?.contains(&format!("  {field}:\n")))
 }
 
-/// Whether the test adds a "stray": a user's key in the store's database 1, where the engine keeps
-/// its own records. The runs from other releases show that a ring without such a key can be rolled
-/// back without an extra setting.
+/// Whether the test writes a "stray" key: a user's key in the store's database 1, where the engine
+/// keeps its own metadata. Only upgrades from releases that know the field `home` do so. The
+/// upgrades from other releases thus show that a ring without such a key can be rolled back without
+/// an extra setting.
 fn has_stray() -> Result<bool> {
     earlier_release_knows("home")
 }
 
-/// The store database in which the older release keeps the stray key. A release that has
-/// `durability` also supports databases, and keeps a user's database 1 under another number.
+/// The number of the store's database in which the older release keeps the "stray" key, a user's
+/// key in database 1. A release that has the field `durability` also supports `SELECT`, and keeps
+/// the user's database 1 under another number.
 fn first_place_of_stray() -> Result<u32> {
     let has_databases = earlier_release_knows("durability")?;
     Ok(if has_databases {
@@ -182,8 +185,8 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Checks that clients can select database 1, and find the stray key there but none of the
-    /// engine's keys.
+    /// Checks that clients can select database 1. They must find none of the engine's own keys
+    /// there, only the user's key that the test may have written.
     fn has_databases(&self) -> Result<()> {
         let pod = "ring-dc1-b-0";
         databases::wait_on(self.cluster, &self.ring, pod)?;
@@ -209,7 +212,8 @@ impl World<'_> {
         self.ring.wait_settled(PODS, COMPLETION_TIMEOUT)
     }
 
-    /// Approves the image in this environment variable, and waits until all pods run it.
+    /// Approves the pods' upgrade to the image that the environment variable `image` names, and
+    /// waits until all pods run it.
     fn approve(&self, image: &str) -> Result<()> {
         let annotations = json!({"dynomite.io/update-images": variable(image)?});
         let pods = self.ring.pod_uids()?;
@@ -244,8 +248,8 @@ fn ring_with_users<'a>(
     Ok(Some(ring))
 }
 
-/// Waits until the access record says which file a user comes from. The older operator did not
-/// record that.
+/// Waits until the operator's Secret with the state of the ring's users (the "access record") says
+/// which ACL file a user comes from. The older operator did not record that.
 fn access_record_learns_the_file(ring: &TestRing<'_>) -> Result<()> {
     wait_for(
         "the access record to name the file",
@@ -282,8 +286,8 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
     world.leave_stray()?;
     let first = world.backup("first")?;
     if let Some(folder) = std::env::var_os("DYNOMITE_E2E_RECORD") {
-        // This gives the samples both kinds of proof: node a gets its proof from a restore, and
-        // node b from a warm-up.
+        // Restore the ring and then kill node b's store, so that the saved samples have both kinds
+        // of proof. Node a gets its proof from the restore, and node b from a warm-up.
         world.restore("recorded", "first", first)?;
         let pods = world.ring.pod_uids()?;
         harm::kill_and_see_others(&pods["ring-dc1-b-0"], harm::STORE, COMPLETION_TIMEOUT)?;
@@ -347,8 +351,9 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
     cluster.kubectl(&delete)?;
     let mut again = manifest()?;
     if has_stray()? {
-        // Prepare the rollback: with the default of 16 databases, the older release's stores could
-        // not load database 16, where the user's database 1 is kept.
+        // Raise the number of databases before the rollback. The user's database 1 is kept in the
+        // store's database 16, which the older release's stores could not load with the default of
+        // 16 databases.
         again["spec"]["store"]["settings"] = json!({"databases": "18"});
     }
     cluster.apply(&namespace.name, &again.to_string())?;

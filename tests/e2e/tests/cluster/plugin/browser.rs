@@ -1,4 +1,4 @@
-//! Headless Chromium, driven through `WebDriver`.
+//! Controls a headless Chromium through `WebDriver`, to test the plugin's web page.
 
 use std::process::Command;
 
@@ -17,8 +17,8 @@ pub struct Browser {
 
 impl Browser {
     pub fn open(url: &str) -> Result<Self> {
-        // Do not pass port 0: the driver would pick a port that is free for IPv6, and fail if a
-        // connection uses the same port for IPv4.
+        // Choose the port here instead of passing 0. Otherwise chromedriver would pick a port that
+        // is free for IPv6, and fail if an IPv4 connection uses the same port.
         let port = workshop::ports::free(1)?.start;
         let (driver, address) = Background::server(
             Command::new("chromedriver").arg(format!("--port={port}")),
@@ -33,7 +33,7 @@ impl Browser {
             "--disable-background-networking",
             "--disable-component-update",
             "--no-proxy-server",
-            // The page must work without the internet.
+            // Block all name resolution, because the page must work without the internet.
             "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
         ];
         flags.extend(

@@ -191,7 +191,7 @@ fn open_rings_that_only_take_snapshots_keep_their_last_write_through_hibernation
             },
         });
         TestRing::manifest(&cluster, &namespace, &manifest.to_string())?.wait_ready()?;
-        // From the second round on, the ring hibernates right after its nodes have copied their
+        // Repeat in long runs, to test hibernating a ring right after its nodes have copied their
         // data on resuming.
         for round in 1..=if test_tier::is_long() { 3 } else { 1 } {
             plugin.run(&format!("cli {name} -- INCR rounds"))?;
@@ -267,8 +267,8 @@ fn lose_a_leader(
     prometheus.wait_alerts(&ALERTS, false)?;
     page.photograph("healed")?;
 
-    // The operator quotes an invalid value in the status, and the page must show it as text, not as
-    // HTML.
+    // Test HTML escaping. The operator quotes an invalid annotation value in the status, and the
+    // page must show that value as text.
     let markup = "<img src=x>";
     ring.patch(&json!({"metadata": {"annotations": {"dynomite.io/update-images": markup}}}))?;
     page.wait(1, "#details", markup)?;
@@ -289,7 +289,8 @@ fn repeat(node: &str, words: &str, replies: Stdio) -> Result<Background> {
     Background::start(kubectl.stdout(replies).stderr(Stdio::null()))
 }
 
-/// Saves the samples for the plugin's own tests and for the manual.
+/// Saves samples from the running ring, such as a node's metrics, for the plugin's unit tests and
+/// for the manual.
 fn record(cluster: &TestCluster, ring: &TestRing<'_>, node: &str) -> Result<()> {
     let metrics = cluster.kubectl(&[
         "get",

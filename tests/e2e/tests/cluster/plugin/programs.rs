@@ -1,4 +1,4 @@
-//! The plugin, and the programs that run beside a test.
+//! Runs the kubectl plugin and background programs for tests.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;
@@ -37,7 +37,8 @@ impl Plugin<'_> {
         serde_json::from_str(&said.stdout).context(said.stderr)
     }
 
-    /// Waits until the first line of a command has this text, and returns all lines.
+    /// Runs the plugin with the arguments `words` until the first line of its output contains
+    /// `text`. Returns the whole output.
     pub fn wait_first_line(self, words: &str, text: &str) -> Result<String> {
         wait_for(
             &format!("{words} to begin with {text:?}"),

@@ -1,5 +1,6 @@
-//! A real Prometheus with the chart's monitors and rules. This file does the Prometheus operator's
-//! part: it turns each `PodMonitor` into targets, which are reached through the API server.
+//! Runs a real Prometheus with the chart's monitors and rules. This module stands in for the
+//! Prometheus operator. It turns each `PodMonitor` into scrape targets, which Prometheus reaches
+//! through the API server.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -22,8 +23,8 @@ const VALUES: &str = "metrics:
     enabled: true
     for: {DynomiteUnavailable: 2s, DynomiteNoHeadroom: 2s, DynomiteNotReady: 2s}";
 
-/// Whether a query needs another datacenter, an archive or a disk-based store, none of which the
-/// ring of these tests has.
+/// Whether a query returns data only for a ring with a remote datacenter, a write archive or a
+/// disk-based store. The ring of these tests has none of those.
 fn needs_another_ring(query: &str) -> bool {
     [
         "cluster_archive_",
@@ -143,7 +144,7 @@ impl Prometheus {
         })
     }
 
-    /// Fills in the dashboard's variables, as Grafana would.
+    /// Sends a query to Prometheus, after filling in the dashboard's variables as Grafana would.
     fn query(&self, query: &str) -> Result<Value> {
         let query = query
             .replace("$namespace", &self.namespace)
@@ -152,7 +153,8 @@ impl Prometheus {
         let url = format!("http://{}/api/v1/query", self.address);
         let url = reqwest::Url::parse_with_params(&url, [("query", &query)])?;
         let (path, form) = (url.path(), url.query().unwrap_or_default());
-        // A test sends hundreds of queries, too many to start curl for each.
+        // Send the request over a plain TCP connection, because starting curl for each of hundreds
+        // of queries would be too slow.
         let mut stream = TcpStream::connect(&self.address)?;
         stream.set_read_timeout(Some(WAIT_TIMEOUT))?;
         stream.write_all(format!("GET {path}?{form} HTTP/1.0\r\n\r\n").as_bytes())?;
@@ -172,8 +174,9 @@ impl Prometheus {
         })
     }
 
-    /// Waits until the alerts fire or, if `fire` is false, do not fire. An alert that is absent
-    /// only because a scrape failed does not count.
+    /// Waits until the alerts fire or, if `fire` is false, until they do not. The ring's metrics
+    /// must be present in either case, so that a failed scrape is not mistaken for a resolved
+    /// alert.
     pub fn wait_alerts(&self, names: &[&str], fire: bool) -> Result<()> {
         let operator = if fire { "and" } else { "unless" };
         names.iter().try_for_each(|name| self.wait_result(&format!(
@@ -181,7 +184,8 @@ impl Prometheus {
         )))
     }
 
-    /// Every panel has data, every alert can be evaluated, and all their metrics exist.
+    /// Checks that every dashboard panel has data, that every alert can be evaluated, and that all
+    /// their metrics exist.
     pub fn check_queries(&self) -> Result<()> {
         let dashboard: Value =
             serde_json::from_str(text(&render("dashboard")?["data"]["dynomite.json"]))?;

@@ -30,8 +30,8 @@ fn manifest(racks: &[&str]) -> Result<Value> {
     }))
 }
 
-/// Waits until the first line of `status` contains `cause`. Also records the ring's status, which
-/// the plugin's own tests replay.
+/// Waits until the first line of `kubectl dynomite status` contains `cause`. Also saves the ring's
+/// status as a sample for the plugin's unit tests.
 fn expect(ring: &TestRing<'_>, trouble: &str, cause: &str) -> Result<()> {
     std::fs::write(
         artifact(&format!("{trouble}.txt"))?,

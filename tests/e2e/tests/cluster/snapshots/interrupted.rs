@@ -1,4 +1,4 @@
-//! Interrupted restores: one part of the system after another is killed while a restore runs.
+//! Tests that a restore completes although one component after another is killed while it runs.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::{Fixture, NAMESPACE, stores, text};
 
-/// The phases of a restore that goes well, in their order.
+/// The values of `status.phase` that a successful restore passes through, in order.
 const PHASES: [&str; 6] = [
     "Checking",
     "Staging",
@@ -19,8 +19,8 @@ const PHASES: [&str; 6] = [
     "Completed",
 ];
 
-/// The part to kill, and the earliest phase in which to kill it. If the test misses that phase, it
-/// kills the part in a later phase.
+/// The components to kill, each with the earliest phase of the restore in which to kill it. If the
+/// test misses that phase, it kills the component in a later phase.
 const STRIKES: [(Part, &str); 3] = [
     (Part::OperatorAndSidecar, "Staging"),
     (Part::Pod, "Holding"),

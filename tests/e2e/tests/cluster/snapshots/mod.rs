@@ -1,4 +1,4 @@
-//! Backups to a real S3 server, and restores from them.
+//! Tests backups to a real S3 server, and restores from them.
 //!
 //! All tests share one ring and one server.
 
@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 
 /// How long a backup or a restore of little data may take.
 pub(crate) const COMPLETION_TIMEOUT: Duration = Duration::from_mins(2);
-/// The `keys` argument of each call of `fill`: how many keys it writes besides its fixed samples.
+/// How many numbered keys each call of `fill` writes, in addition to its fixed sample keys.
 const KEYS: usize = 500;
 
 struct Fixture {
@@ -61,7 +61,7 @@ impl Fixture {
         self.namespace.kubectl(args)
     }
 
-    /// Waits as a user would for the end of a backup or a restore.
+    /// Waits with `kubectl wait`, as a user would, until a backup or a restore is completed.
     fn completed(&self, kind: &str, name: &str) -> Result<Value> {
         let what = format!("{kind}/{name}");
         let limit = format!("--timeout={}s", COMPLETION_TIMEOUT.as_secs());
@@ -193,8 +193,8 @@ fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
         .unwrap_or_default()
 }
 
-/// Backups requested by a resource and by an annotation are in the bucket, with a manifest that
-/// counts every key.
+/// Tests that a backup can be requested by a resource or by an annotation. Each backup must end up
+/// in the bucket, with a backup manifest that counts every key.
 #[test]
 fn a_backup_that_is_completed_lies_in_the_bucket() -> Result<()> {
     let fixture = Fixture::get()?;
@@ -280,15 +280,16 @@ fn refuse_a_backup(fixture: &Fixture, ring: &TestRing<'_>) -> Result<()> {
         Ok(status.contains("Forbidden").then_some(()).ok_or(status))
     })?;
     canary::check(&fixture.cluster, NAMESPACE, &[CANARY])?;
-    // Correct the key first. With the wrong key, the deletion would keep trying to clean up the
-    // bucket for five minutes.
+    // Correct the access key before deleting the backup. With the wrong key, the deletion would
+    // keep trying to clean up the bucket for five minutes.
     refusing["credentialsSecret"] = SECRET.into();
     ring.patch(&json!({"spec": {"backup": {"stores": [stores()[0], refusing]}}}))?;
     fixture.kubectl(&["delete", "dynb", "refused"])?;
     ring.patch(&json!({"spec": {"backup": {"stores": stores()}}}))
 }
 
-/// Verification loads a good backup into a store, and detects a single flipped bit in the bucket.
+/// Tests backup verification. It must load a good backup into a store, and must detect a single
+/// flipped bit in the bucket.
 #[test]
 fn a_backup_is_proven_and_a_changed_one_is_found() -> Result<()> {
     let fixture = Fixture::get()?;
@@ -326,7 +327,7 @@ fn a_backup_is_proven_and_a_changed_one_is_found() -> Result<()> {
     canary::check(&fixture.cluster, NAMESPACE, &[CANARY])
 }
 
-/// A node's answer to Dynomite-manager's REST call `status`.
+/// A node's response to the REST call `status`, which imitates Netflix's sidecar, Dynomite-manager.
 fn rest_status(fixture: &Fixture, pod: &str) -> Result<Value> {
     let pods = format!("/api/v1/namespaces/{NAMESPACE}/pods");
     let path = format!("{pods}/{pod}:8080/proxy/REST/v1/admin/status");
@@ -362,8 +363,8 @@ fn wait_last_run(fixture: &Fixture, field: &str, object: &Value) -> Result<()> {
     })
 }
 
-/// Tests Dynomite-manager's REST calls: an administrator stops and starts a node's processes, and
-/// requests a backup.
+/// Tests the REST calls that imitate Netflix's sidecar, Dynomite-manager. An administrator stops
+/// and starts a node's processes, and requests a backup.
 #[test]
 fn people_stop_start_and_back_up_by_rest() -> Result<()> {
     let fixture = Fixture::get()?;
@@ -434,8 +435,9 @@ fn people_stop_start_and_back_up_by_rest() -> Result<()> {
     Ok(())
 }
 
-/// Undoes a bad deploy by restoring to a date, as an administrator in a hurry would. Later writes
-/// must be gone, deleted keys must be back, and a backup taken after that date must not be used.
+/// Tests undoing a bad deploy by restoring to a date, as an administrator in a hurry would. Later
+/// writes must be gone, deleted keys must be back, and a backup taken after that date must not be
+/// used.
 #[test]
 fn a_ring_is_restored_in_place() -> Result<()> {
     let fixture = Fixture::get()?;
@@ -478,8 +480,8 @@ fn a_ring_is_restored_in_place() -> Result<()> {
     Ok(())
 }
 
-/// Every replica of a token is lost with its volume, which is what backups are for; the other
-/// token is not touched.
+/// Tests that a backup restores a token whose replicas have all lost their volumes. The data of the
+/// other token must stay untouched.
 #[test]
 fn a_token_comes_back_after_losing_all_replicas() -> Result<()> {
     let fixture = Fixture::get()?;
@@ -504,8 +506,8 @@ fn a_token_comes_back_after_losing_all_replicas() -> Result<()> {
     Ok(())
 }
 
-/// Checks that a refresh from a backup discards the writes to a test ring. `source` selects one of
-/// several source rings that had the same name.
+/// Checks that a refresh (a scheduled restore from another ring's backup) discards the writes to
+/// `ring`. `source` selects one of several source rings that had the same name.
 fn refreshed(
     fixture: &Fixture,
     ring: &TestRing<'_>,
@@ -535,8 +537,9 @@ fn refreshed(
     Ok(())
 }
 
-/// A ring is lost with all its volumes. A new ring with another name and size starts from the
-/// backup. So does a ring with the same name, although the old token record says that this ring has
+/// Tests that a ring which is lost with all its volumes can be recreated from its backup. The first
+/// new ring has another name and size. The second has the same name. It must also start from the
+/// backup, although the leftover ConfigMap with the old ring's tokens says that the ring has
 /// already served.
 #[test]
 fn a_lost_ring_comes_back_under_another_name_and_size_and_under_its_own() -> Result<()> {
@@ -585,9 +588,10 @@ fn a_lost_ring_comes_back_under_another_name_and_size_and_under_its_own() -> Res
     Ok(())
 }
 
-/// Three restores keep every key, type and expiry time: from the RDB file of a standalone Redis; of
-/// one token, from a backup whose resource was deleted, while the other token serves; and from
-/// Dynomite-manager's files.
+/// Tests that three kinds of restore keep every key, type and expiry time. The first restores the
+/// RDB file of a standalone Redis. The second restores one token while the other token serves, from
+/// a backup whose resource was deleted. The third restores backup files of Netflix's sidecar,
+/// Dynomite-manager.
 #[test]
 fn files_of_others_and_single_tokens_are_restored() -> Result<()> {
     let fixture = Fixture::get()?;

@@ -1,5 +1,5 @@
-//! Point-in-time recovery: a ring with an archive undoes a mistake, undoes a restore, and survives
-//! the loss of all its volumes.
+//! Tests point-in-time recovery. A ring that archives its writes must be able to undo a mistake,
+//! undo a restore, and survive the loss of all its volumes.
 
 use std::time::{Duration, Instant};
 
@@ -16,15 +16,16 @@ use crate::plugin::programs::{Background, Plugin, items};
 
 const PLUGIN: Plugin<'_> = Plugin(NAMESPACE);
 const POD: &str = "past-dc1-a-0";
-/// Enough keys to reach every token.
+/// The keys of the test's counters. There are enough of them to reach every token.
 const COUNTERS: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
 /// How many increments of each counter are sent through one `kubectl exec`.
 const ROUND: usize = 20;
-/// How many seconds of writes may be lost with a whole ring, at the archive's default upload
-/// interval.
+/// How much of the latest writes may be missing from the write archive when a whole ring is lost,
+/// at the default upload interval.
 const DATA_LOSS_WINDOW: Duration = Duration::from_secs(15);
 
-/// Gives a ring an encrypted archive. `None` with Netflix's engine, which keeps no log.
+/// Configures a ring to upload its writes to an encrypted archive. Returns `None` with Netflix's
+/// engine, which keeps no log of writes.
 fn archived<'a>(fixture: &'a Fixture, name: &str) -> Result<Option<TestRing<'a>>> {
     let secret = json!({
         "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "archive-keys"},
@@ -64,7 +65,8 @@ fn an_archive_undoes_a_deletion_and_a_restore() -> Result<()> {
     ensure!(whole(&ring)? == data_later, "the restore is not undone");
     databases::check(&fixture.cluster, &ring, "later")?;
     wait_for_window(&ring, text(&forth, "/status/committedAt").parse()?)?;
-    // The recovery window from before the restores must still be listed.
+    // The plugin must still list the period before the restores as one to which the ring can be
+    // restored.
     let listed = PLUGIN.run("backups ring")?;
     ensure!(listed.matches("Z to ").count() >= 2, "{listed}");
     canary::check(&fixture.cluster, NAMESPACE, &[CANARY, "canary:"])?;
@@ -143,7 +145,8 @@ fn show_windows() -> Result<()> {
     page.photograph("timeline")
 }
 
-/// Increments all counters in rounds until the ring is lost. Returns when each round was acknowledged.
+/// Increments all counters in rounds, and then destroys the ring with its volumes. Returns the time
+/// at which each round was acknowledged.
 fn lose_under_load(fixture: &Fixture, ring: &TestRing<'_>) -> Result<Vec<Instant>> {
     let (pods, begun, mut rounds) = (ring.pod_uids()?, Instant::now(), Vec::new());
     let round = COUNTERS

@@ -1,4 +1,5 @@
-//! Backup policies of the spec: encryption, backups from a saved file, and deletion.
+//! Tests the backup options of the spec: encryption, backups from a file that the store has saved,
+//! and deletion.
 
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{Fixture, NAMESPACE, stores, text, whole};
 
-/// How long it may take until nothing of a backup is left in the bucket.
+/// The time limit for all files of a deleted backup to disappear from the bucket.
 const DELETION_TIMEOUT: Duration = Duration::from_mins(1);
 
 fn wait_gone(fixture: &Fixture, backup: &Value) -> Result<()> {
@@ -35,8 +36,9 @@ fn backups_are_sealed_and_go_when_the_spec_says_so() -> Result<()> {
         "--from-literal=password=p@ss",
     ];
     fixture.kubectl(&[&["create", "secret", "generic", "proxy-login"], &login[..]].concat())?;
-    // The S3 server also acts as the proxy, because it answers requests for any host. The
-    // endpoint's own port is closed, so the backup can succeed only through the proxy.
+    // Use the S3 server as the HTTP proxy too, which works because it answers requests for any
+    // host. Nothing listens at the configured endpoint, so the backup can succeed only through the
+    // proxy.
     let mut stores = stores();
     stores[0]["s3"]["endpoint"] = "http://127.0.0.1:8333".into();
     stores[0]["proxy"] = json!({"url": super::ENDPOINT, "credentialsSecret": "proxy-login"});
@@ -73,8 +75,8 @@ fn backups_are_sealed_and_go_when_the_spec_says_so() -> Result<()> {
     let next = fixture.completed("dynb", "sealed-next")?;
     wait_gone(fixture, &first)?;
 
-    // A cancelled backup leaves nothing behind, and neither does a backup that is
-    // deleted with its resource.
+    // Check that a backup leaves no files in the bucket when it is cancelled, or when its resource
+    // is deleted.
     let target = &ring.rack_targets()?[0];
     // Add data, because otherwise even a bandwidth-limited backup could finish between two polls.
     Load::start_program("dynomite-history", &["bulk", target, "4"])?.output()?;

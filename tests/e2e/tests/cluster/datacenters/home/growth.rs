@@ -1,4 +1,5 @@
-//! Linked rings grow, lose their home datacenter and rebuild it, using the commands of the manual.
+//! Tests that rings in two linked datacenters can grow, lose their home datacenter and rebuild it,
+//! with the commands of the manual.
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
@@ -29,8 +30,9 @@ fn grow(regions: &Regions<'_>) -> Result<()> {
         far.namespace.name
     );
 
-    // Only the follower datacenter sees this request. It needs both keys on one node, so the
-    // rescale must ask for consent.
+    // Send a multi-key command to the follower datacenter only. The command needs both keys on one
+    // node, which a rescale could break. So the plugin must refuse the rescale until the user
+    // allows it.
     ensure!(far.cli(&["MSETNX", "left", "1", "right", "2"])? == "1");
     let refusal = Plugin(&near.namespace.name).try_run(&command)?;
     let is_told = refusal.stderr.contains("datacenter dc2") && refusal.stderr.contains("allow");

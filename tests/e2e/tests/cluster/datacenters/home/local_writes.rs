@@ -1,5 +1,5 @@
-//! Local writes: both regions write the same keys, and the follower region acknowledges its writes
-//! without waiting for the home.
+//! Tests local writes, in which the follower region acknowledges writes without waiting for the
+//! home. Both regions write the same keys.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -96,8 +96,8 @@ impl Regions<'_> {
         self.check_delivery()
     }
 
-    /// Cuts the power during a partition. The clients are stopped first, because the home may lose
-    /// its own writes of the last second.
+    /// Simulates a power cut during a network partition. The clients are stopped first, because a
+    /// power cut may lose the writes that the home accepted in the last second.
     fn cut_power_in_partition(&mut self) -> Result<()> {
         let partition = Partition::begin()?;
         let loads = self.share("power-apart")?;
@@ -111,8 +111,9 @@ impl Regions<'_> {
         self.check_delivery()
     }
 
-    /// Cuts the power while local writes are being delivered to the home. The home's stores lose
-    /// the last of those writes, but the follower's journals still have them.
+    /// Simulates a power cut while the follower region delivers its locally acknowledged writes to
+    /// the home. The home's stores lose the last of those writes, but the follower still has them
+    /// in its on-disk journals.
     fn cut_power_while_delivering(&mut self) -> Result<()> {
         let load = self.far.start_sharing("power-linked")?;
         self.cut_power()?;
@@ -173,8 +174,9 @@ impl Regions<'_> {
         power::cut(&pods).map(drop)
     }
 
-    /// Waits until all local writes have reached the home. The check is retried, because writes
-    /// become pending again when a node copies its data from a home that has lost them.
+    /// Waits until the home has all writes that the follower region acknowledged locally. The check
+    /// is retried, because delivered writes can become pending again. That happens when a follower
+    /// node copies its data from a home that has lost those writes.
     fn check_delivery(&self) -> Result<()> {
         self.far
             .wait_journals("the delivery", |it| it["pending"] == 0)?;

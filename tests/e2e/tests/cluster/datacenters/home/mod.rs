@@ -1,4 +1,5 @@
-//! Two regions with a home, 50 ms apart: joining, faults, switchovers and a forced promotion.
+//! Tests two linked regions that are 50 ms apart, one of which is the home. It covers joining,
+//! faults, planned switchovers of the home, and a forced promotion.
 
 mod growth;
 mod local_writes;
@@ -20,7 +21,8 @@ const UNDELIVERED: u64 = 137;
 struct Regions<'a> {
     near: Region<'a>,
     far: Region<'a>,
-    /// By key: the acknowledged and the sent `INCR`s of all stages so far.
+    /// For each key, how many `INCR`s were acknowledged and how many were sent, over the whole test
+    /// so far.
     counted: BTreeMap<String, (u64, u64)>,
 }
 
@@ -214,7 +216,8 @@ impl Regions<'_> {
         Ok(())
     }
 
-    /// Kills each leader, and the replica of the same name in the other region.
+    /// Kills the engine of each leader, and the engine in the pod of the same name in the other
+    /// region.
     fn kill_leaders(&self) -> Result<()> {
         for pod in order::wait_primaries(&self.near.ring, tokens(), WAIT_TIMEOUT)? {
             for region in self.both() {
@@ -245,7 +248,7 @@ impl Regions<'_> {
         Ok(())
     }
 
-    /// Rolls both regions at once.
+    /// Runs a rolling restart in both regions at once.
     fn roll(&self) -> Result<()> {
         let pods = [self.near.ring.pod_uids()?, self.far.ring.pod_uids()?];
         for region in self.both() {
