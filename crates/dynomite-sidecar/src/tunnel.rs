@@ -1,11 +1,12 @@
 //! The *tunnel*: the loopback port through which the local store replicates from its donor during a
 //! warm-up.
 //!
-//! To copy, the store always gets `REPLICAOF 127.0.0.1 22122`. The tunnel connects it to its donor,
-//! and closes the stream when the warm-up ends or the donor changes. During a restore, the tunnel
-//! itself acts as the donor ([`Primary`]).
+//! To start a copy, the store always gets `REPLICAOF 127.0.0.1 22122`. The tunnel connects the
+//! store to its donor, and closes the connection when the warm-up ends or the donor changes. During
+//! a restore, the tunnel itself acts as the donor ([`Primary`]).
 //!
-//! A store replicates only from a donor that the desired document lists, and only during a warm-up.
+//! A store replicates only during a warm-up, and only from a donor that the operator has listed in
+//! the node's configuration.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -31,7 +32,8 @@ pub struct Traffic {
     pub(crate) sent: AtomicU64,
 }
 
-/// The tunnel's server. Clones share its traffic counters.
+/// The server on the loopback port through which the local store replicates from its donor. Clones
+/// share the traffic counters.
 #[derive(Clone, Debug)]
 pub struct Tunnel {
     site: Arc<Site>,
@@ -42,7 +44,8 @@ pub struct Tunnel {
     gate: Arc<Gate>,
 }
 
-/// Serves the tunnel. Fails if the port cannot be bound.
+/// Serves the loopback port through which the local store replicates. Fails if the port cannot be
+/// bound.
 pub async fn serve(
     site: &Arc<Site>,
     credentials: Certificates,
@@ -66,8 +69,9 @@ pub async fn serve(
 }
 
 impl Tunnel {
-    /// Creates a tunnel whose streams pass through `gate`. It reports a donor's refusal to the
-    /// driver through `inputs`.
+    /// Creates the server of the store's replication port. `gate` limits how far the store may
+    /// replicate. If a donor refuses a copy, the server reports that to the sidecar's main loop
+    /// through `inputs`.
     pub fn new(
         site: Arc<Site>,
         client: PeerClient,
@@ -100,7 +104,8 @@ impl Tunnel {
         if let Some(play) = play {
             tokio::select! {
                 () = self.play(local, &*play) => {}
-                // An error means that the driver has exited, and the node is shutting down.
+                // Close the connection on an error too: the sidecar's main loop has then exited,
+                // and the node is shutting down.
                 _ = playing.changed() => {}
             }
             return;
@@ -131,7 +136,8 @@ impl Tunnel {
         let mut view = self.view.clone();
         tokio::select! {
             () = self.carry(local, &donor, &ask) => {}
-            // An error means that the driver has exited, and the node is shutting down.
+            // Close the connection on an error too: the sidecar's main loop has then exited, and
+            // the node is shutting down.
             _ = view.wait_for(|view| !view.donor.as_ref().is_some_and(|now| same(now, &donor))) => {
                 tracing::info!(donor = donor.name, "closed the replication stream from the donor");
             }
@@ -164,12 +170,13 @@ impl Tunnel {
     }
 }
 
-/// The current donor, and this node's identity for the request. `None` outside a warm-up, or if the
-/// desired document does not list the donor.
+/// The current donor, and the identity with which this node asks that donor for a copy. `None`
+/// outside a warm-up, or if the configuration from the operator does not list the donor.
 pub(crate) fn wanted(view: &SidecarView) -> Option<(Donor, ReplicationAsk)> {
     let desired = view.desired.as_deref()?;
     let wanted = view.donor.as_ref()?;
-    // Use the document's entry, because it has the newest address.
+    // Use the donor's entry in the operator's configuration, because that entry has the newest
+    // address.
     let donor = desired.donors.iter().find(|donor| same(donor, wanted))?;
     let ask = ReplicationAsk {
         node: desired.node.name.clone(),

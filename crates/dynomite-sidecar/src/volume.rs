@@ -1,4 +1,4 @@
-//! The space on the data volume: how much is used, and how to free more.
+//! Measures the space on the data volume, and frees space when it is needed.
 
 use std::fs::DirEntry;
 use std::io;
@@ -48,7 +48,8 @@ fn set_aside(path: &Path) -> u64 {
     files.map(|it| preallocated(it.len(), it.blocks())).sum()
 }
 
-/// Counts as `df` does: the reserve for root is neither used nor available.
+/// The percentage of the space or of the inodes that is used, whichever is higher. As in `df`, the
+/// reserve for root counts as neither used nor available.
 fn used_percent(volume: &StatVfs) -> u64 {
     let share = |all: u64, free: u64, available: u64| {
         let used = all.saturating_sub(free);
@@ -59,11 +60,12 @@ fn used_percent(volume: &StatVfs) -> u64 {
     space.max(share(volume.f_files, volume.f_ffree, volume.f_favail))
 }
 
-/// Returns the bytes that are available for data. The engine's backlog only speeds up a catch-up,
-/// so its files count as free space. They are deleted if that is needed and enough to free `needed`
-/// bytes.
+/// Returns the bytes that are available for data. The files of the engine's replication backlog
+/// count as free space, because they only speed up a replica's catch-up. Deletes these files if
+/// `needed` bytes are free only without them.
 pub(crate) fn make_room(site: &Site, needed: u64) -> io::Result<u64> {
-    // The store's folder is missing until the store has started.
+    // Fall back to the data directory, because the store's folder is missing until the store has
+    // started.
     let volume = measure(&site.store_dir()).or_else(|_| measure(&site.data_dir))?;
     let free = volume.free_bytes;
     let backlog = backlog_files(&site.data_dir);
@@ -75,15 +77,15 @@ pub(crate) fn make_room(site: &Site, needed: u64) -> io::Result<u64> {
     if free < needed && needed <= room {
         tracing::info!(needed, free, "deleting the backlog to free disk space");
         for file in backlog {
-            // The engine may have removed the file meanwhile.
+            // Ignore errors, because the engine may have removed the file meanwhile.
             let _ = std::fs::remove_file(file.path());
         }
     }
     Ok(room)
 }
 
-/// The backlog's files. The journal is in the same directory, but is excluded, because it holds
-/// acknowledged writes.
+/// The files of the engine's replication backlog. Excludes the journal in the same directory, which
+/// holds acknowledged writes that the home has not confirmed yet.
 fn backlog_files(data_dir: &Path) -> Vec<DirEntry> {
     let folder = data_dir.join(LOG_FOLDER).join(BACKLOG_FOLDER);
     let files = std::fs::read_dir(folder).into_iter().flatten().flatten();
@@ -162,7 +164,8 @@ mod tests {
 
     #[test]
     fn the_backlog_makes_room_and_the_journal_does_not() {
-        /// The files are sparse, and so large that other users of the volume do not matter.
+        /// The size of each test file. The files are sparse, and so large that other users of the
+        /// volume do not affect the result.
         const SIZE: u64 = 64 << 30;
         let directory = tempfile::tempdir().expect("a directory");
         let mut site = crate::fixture::site();

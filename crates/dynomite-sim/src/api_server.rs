@@ -1,5 +1,5 @@
-//! The simulated API server, which stores the Kubernetes objects of one namespace. The planner's
-//! [`imitation`](dynomite_planner::imitation) of Kubernetes changes them.
+//! Simulates the API server, which stores the Kubernetes objects of one namespace. The objects are
+//! changed by [`imitation`](dynomite_planner::imitation), the planner crate's model of Kubernetes.
 
 use std::collections::BTreeSet;
 
@@ -12,10 +12,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 
 /// The objects of the namespace, and the `DynomiteCluster` resource.
 pub struct Server {
-    /// The Kubernetes objects. The node reports within `Observed` are unused, and stay empty.
+    /// The Kubernetes objects. `Observed` also has fields for the sidecars' reports, which stay
+    /// empty here.
     pub objects: Observed,
     pub resource: DynomiteCluster,
-    /// Counts every change.
+    /// The latest resource version. Every change increments it.
     pub version: u64,
 }
 
@@ -28,7 +29,7 @@ impl Server {
         }
     }
 
-    /// The next resource version.
+    /// Increments the resource version, and returns it.
     pub fn bump(&mut self) -> String {
         self.version += 1;
         self.version.to_string()
@@ -38,8 +39,8 @@ impl Server {
         self.objects.claims.get(&Cluster::claim_name(pod))
     }
 
-    /// Deletes the resource with the objects that only it owns, and creates it again with the same
-    /// spec.
+    /// Deletes the DynomiteCluster and the objects that have no other owner. Then creates the
+    /// DynomiteCluster again with the same spec.
     pub(crate) fn recreate(&mut self, now: Timestamp) {
         let uid = format!("ring-{}", self.bump());
         let old = std::mem::take(&mut self.resource.metadata);
@@ -75,12 +76,13 @@ impl Server {
     }
 }
 
-/// The UID of a restore that never progresses: writes to it are ignored, so it stays in the phase
-/// that a scenario has set.
+/// The UID of a restore that never progresses. The operator's updates of this restore are ignored,
+/// so it stays in the phase that a scenario has set.
 pub(crate) const STANDING_RESTORE: &str = "standing-restore";
 
-/// Executes one action of the operator. As in the real operator, an apply fails with a conflict if
-/// the object exists but is not among those that the watches have `seen`.
+/// Executes one action of the operator. `seen` lists the objects that the operator's watches have
+/// seen. As in the real operator, an apply fails with a conflict if the object exists but is not in
+/// `seen`.
 pub(crate) fn act(
     kubernetes: &mut Kubernetes<'_>,
     action: &Action,

@@ -1,10 +1,10 @@
 //! A simulated application. It uses the ring through its Service, and reports the replies to the
 //! *oracles*, which check the ring's guarantees.
 //!
-//! It increments each key `w…` exactly once and reads it back, which reveals a lost or a duplicated
-//! write in any mode. Where the ring promises linearizability, it also sends *races*: concurrent
-//! requests for shared keys. With leaders at `DC_ONE`, it appends to shared lists and streams
-//! (*sequences*) instead.
+//! The application increments each key `w1`, `w2`, ... exactly once and reads it back, which
+//! reveals a lost or a duplicated write in any mode. Where the ring promises linearizability, the
+//! application also sends *races*: concurrent requests for shared keys. If the ring has leaders and
+//! writes at `DC_ONE`, the application appends to shared lists and streams (*sequences*) instead.
 
 use std::collections::BTreeMap;
 
@@ -24,20 +24,21 @@ pub(crate) struct Application {
     /// linearizability.
     pub(crate) races: Option<Mix>,
     pub(crate) sequences: Option<Sequences>,
-    /// The requests and the checks for datacenters with local writes. If set, it also checks the
-    /// keys `w…`.
+    /// Generates and checks the requests for linked datacenters that acknowledge writes locally. If
+    /// this is set, it also checks the write-once keys `w…`.
     pub(crate) regions: Option<Regions>,
     /// Clients that use `WATCH`. Only the scenarios of planned operations, such as a roll, have
     /// them.
     watches: Option<Watches>,
-    /// The connections to each node.
+    /// The ids of the open client connections, by the index of the node.
     pools: BTreeMap<usize, Vec<usize>>,
     open: Vec<Call>,
-    /// The number of keys `w…` that have been written so far.
+    /// How many of the write-once keys `w1`, `w2`, ... have been written so far.
     pub(crate) writes: usize,
 }
 
-/// A request for a key `w…`, or an append to a sequence, that has no reply yet.
+/// A request that has no reply yet. It reads or writes a write-once key `w…`, or appends to a
+/// shared list or stream.
 struct Call {
     operation: usize,
     node: usize,
@@ -83,8 +84,8 @@ impl World {
         }
     }
 
-    /// Starts the clients that use `WATCH`, unless the ring is classical. The ring must have
-    /// settled.
+    /// Starts the clients that use `WATCH`, unless the ring is in the classical (leaderless) mode.
+    /// Call this only when the ring has settled.
     pub(crate) fn begin_watches(&mut self, has_faults: bool) {
         self.application.watches = (!self.config.classical).then(|| Watches::new(has_faults));
     }
@@ -228,11 +229,11 @@ impl World {
         let level = pod.engine().map(|it| it.report().write_consistency);
         let is_quorum = level.is_some_and(|it| it != Consistency::DcOne);
         let is_told = (pod.disk.desired.as_ref()).is_some_and(|it| it.order.is_classical());
-        // While the ring switches to the classical mode, a write may be handled in either mode. So
-        // it is checked against the weaker of the two guarantees.
+        // While the ring switches to the classical (leaderless) mode, a write may be handled in
+        // either mode. So check the write against the weaker of the two guarantees.
         let is_classical = is_told && (is_quorum || pod.facts().role == OrderRole::Classical);
-        // After the spec has switched to leaders, the ring stays classical until its replicas can
-        // start electing a leader.
+        // Also treat the write as leaderless shortly after the spec has switched to leaders,
+        // because the ring stays leaderless until its replicas can start an election.
         let has_no_order = |it: &Node| it.facts().role == OrderRole::Classical;
         let is_classical = is_classical
             || self.oracle.switched_until > self.ring.now && self.nodes().all(has_no_order);

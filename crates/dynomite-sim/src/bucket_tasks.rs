@@ -1,5 +1,5 @@
-//! Simulates the operator's tasks in the backup bucket, and the scratch pod, which verifies backups
-//! and replays the archive.
+//! Simulates the operator's tasks in the backup bucket. Also simulates the scratch pod, a temporary
+//! pod that verifies backups and replays archived writes.
 
 use std::collections::BTreeMap;
 use std::task::{Context, Poll, Waker};
@@ -14,7 +14,7 @@ use crate::world::World;
 
 const SCRATCH_ADDRESS: &str = "10.255.0.1";
 
-/// The state of the bucket tasks that the operator keeps in memory. It is lost when the operator
+/// The operator's in-memory state of its tasks in the backup bucket. It is lost when the operator
 /// dies.
 #[derive(Default)]
 pub(crate) struct BucketTasks {
@@ -33,13 +33,14 @@ impl BucketTasks {
         self.has_news = false;
     }
 
-    /// Forgets the tasks that are not in the plan.
+    /// Forgets the tasks that the operator's latest plan does not list.
     pub(crate) fn confirm(&mut self, plan: &Plan) {
         self.states.retain(|id, _| plan.bucket_tasks.contains(id));
     }
 }
 
-/// Access to the bucket through the pod with this address. Calls fail if that pod does not answer.
+/// Access to the backup bucket through the pod with this address. Calls fail if that pod does not
+/// answer.
 struct Carrier<'a>(&'a mut World, &'a str);
 
 impl TaskBucket for Carrier<'_> {
@@ -47,8 +48,9 @@ impl TaskBucket for Carrier<'_> {
         let Self(world, address) = self;
         let answers = match world.at_address(address) {
             Some(name) => world.ring.node_report(world.index(&name)).is_some(),
-            // The address is not that of a node. Calls to the scratch pod fail at random, because a
-            // real replay often takes longer than the request's timeout.
+            // The address is not that of a node, so it may be the scratch pod, which replays
+            // archived writes. Fail its calls at random, because a real replay often takes longer
+            // than the request's timeout.
             None => {
                 *address == SCRATCH_ADDRESS
                     && world.server.objects.scratch.is_some()
@@ -81,7 +83,8 @@ impl World {
         tasks.bucket_tasks.has_news = true;
     }
 
-    /// The kubelet starts the scratch pod within about a second.
+    /// Simulates the kubelet for the scratch pod, which verifies backups: starts a pending pod
+    /// after about a second.
     pub(crate) fn attend_scratch(&mut self) {
         let scratch = self.server.objects.scratch.as_mut();
         if let Some(scratch) =

@@ -1,4 +1,5 @@
-//! The end state of a settled world, without the details that depend on how the world got there.
+//! Describes the final state of a simulated cluster as text, so that two runs can be compared.
+//! Leaves out the details that depend on how a run reached that state.
 
 use std::fmt::Write as _;
 
@@ -6,8 +7,8 @@ use serde_json::{Value, json};
 
 use crate::world::World;
 
-/// The fields that are left out: ids of one instance of an object, timestamps, and hashes that
-/// depend on either.
+/// The fields that the comparison of final states ignores: ids of one instance of an object,
+/// timestamps, and hashes that depend on either.
 const INCIDENTAL: &[&str] = &[
     "uid",
     "resourceVersion",
@@ -22,8 +23,8 @@ const INCIDENTAL: &[&str] = &[
 ];
 
 impl World {
-    /// The cluster's objects, documents and status as text. It is equal for worlds that reached the
-    /// same end in different ways.
+    /// The cluster's Kubernetes objects, node configurations and status as text. Two runs that
+    /// reach the same state in different ways give the same text.
     pub fn end_state(&self) -> String {
         let o = &self.server.objects;
         let mut text = String::new();

@@ -1,9 +1,9 @@
-//! Several linked datacenters, of which one is the home. Each is a [`World`] with its own
-//! Kubernetes, operator and oracles.
+//! Simulates several linked datacenters, of which one is the home. Each datacenter is a [`World`]
+//! with its own Kubernetes, operator and oracles (correctness checks).
 //!
 //! All nodes are in one [`Ring`], so they share the clock and the network, and the requests of all
-//! clients form one history. The ring, the application and the ledger of acknowledged writes are
-//! lent to a world only during [`Federation::at`].
+//! clients form one history. The ring, the application and the list of acknowledged writes (the
+//! ledger) exist only once. [`Federation::at`] lends them to one `World` at a time.
 
 use std::mem::swap;
 
@@ -22,7 +22,7 @@ use crate::world::{DATACENTERS, STEP_MS, World, WorldConfig, new_ring};
 
 pub(crate) struct Federation {
     pub(crate) seed: u64,
-    /// Milliseconds since the first world was created.
+    /// Simulated milliseconds since the first datacenter was created.
     pub(crate) now: u64,
     pub(crate) random: Random,
     pub(crate) ring: Ring,
@@ -41,8 +41,8 @@ impl Federation {
         let mut application = Application::new(config);
         if datacenters > 1 {
             ring.spread_over(datacenters);
-            // No appends to shared sequences, because the checks of linked rings count writes by
-            // key and need one key for each write.
+            // Do not append to shared lists and streams, because the checks of linked datacenters
+            // count writes by key, and so need a separate key for each write.
             application.sequences = None;
         }
         Self {
@@ -75,8 +75,8 @@ impl Federation {
         result
     }
 
-    /// Takes back the ring, the application and the ledger that were lent to a world, even if that
-    /// world has panicked.
+    /// Takes back the shared state that `at` has lent to a datacenter: the ring, the application
+    /// and the list of acknowledged writes. This also works after a panic inside `at`.
     pub(crate) fn return_shared(&mut self) {
         if let Some(datacenter) = self.lent_to.take() {
             self.swap_shared(datacenter);
@@ -237,8 +237,8 @@ impl Federation {
         lines.join("\n")
     }
 
-    /// Whether all replicas of a datacenter know `home` as their home, have the matching role, and
-    /// are in sync.
+    /// Whether all replicas of a datacenter are in sync, know `home` as their home, and have the
+    /// matching role (home or follower).
     pub(crate) fn has_home(&self, datacenter: usize, home: usize) -> bool {
         let role = if datacenter == home {
             HomeRole::Home
@@ -264,8 +264,8 @@ impl Federation {
             && self.at(datacenter, |it| it.all_ready() && !it.has_leaving_pod())
     }
 
-    /// Runs until every datacenter is ready and in sync, and no operator acts or waits. No
-    /// administrator intervenes.
+    /// Runs until every datacenter is ready and in sync, and every operator has nothing left to do.
+    /// No administrator intervenes.
     pub(crate) fn settle(&mut self) -> Result<(), String> {
         for world in &mut self.worlds {
             world.operator.idle = 0;

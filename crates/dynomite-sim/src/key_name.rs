@@ -1,7 +1,7 @@
-//! One name for a key and its database: `list@3` is the key `list` of the clients' database 3.
+//! Combines a key and its database in one name: `list@3` is the key `list` in database 3.
 //!
-//! Requests and oracles use these names, so they need no code for databases. An engine gets `SELECT
-//! 3` and then the key `list`.
+//! The simulation's request generators and checks use these names, so they need no code for
+//! databases. For `list@3`, the engine receives `SELECT 3` and then a request for the key `list`.
 
 use std::borrow::Cow;
 

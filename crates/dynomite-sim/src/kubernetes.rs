@@ -1,5 +1,5 @@
-//! The simulated scheduler and kubelet. They schedule, run and probe the pods that the controllers
-//! create.
+//! Simulates the scheduler and the kubelet, which schedule, run and probe the pods that the
+//! controllers create.
 
 use dynomite_lifecycle::Event;
 use dynomite_planner::imitation::{Change, Kubernetes};
@@ -16,14 +16,14 @@ use crate::store::NEWER_IMAGE;
 use crate::time::{moment, ms};
 use crate::world::{EARLIER_IMAGE, World};
 
-/// How often the controller runs, milliseconds.
+/// The shortest interval between two runs of the Kubernetes controllers, in milliseconds.
 const CONTROLLER_INTERVAL_MS: u64 = 100;
 /// The interval between two readiness probes, in milliseconds.
 const PROBE_INTERVAL_MS: u64 = 1000;
 /// The termination grace period, in milliseconds. A pod that has not exited by then is killed.
 const TERMINATION_GRACE_PERIOD_MS: u64 = 120_000;
 
-/// How Kubernetes learns that one of its nodes is dead for good.
+/// How Kubernetes learns that a machine (a Kubernetes node) is permanently dead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Death {
     /// The node object is removed.
@@ -34,12 +34,12 @@ pub(crate) enum Death {
     Unreported,
 }
 
-/// The kubelet's state of a pod, besides the object.
+/// What the simulated kubelet tracks for a pod, in addition to the Pod object.
 #[derive(Clone, Debug, Default)]
 pub struct PodRuntime {
     /// The earliest time at which the pod is scheduled and its containers start, in milliseconds.
     pub starts_at: u64,
-    /// When it is probed next, milliseconds.
+    /// The time of the next readiness probe, in milliseconds.
     probe_at: u64,
     /// Whether the pod's Kubernetes node is dead, so that no kubelet starts or stops the pod.
     dead: bool,
@@ -192,8 +192,9 @@ impl World {
             *disk = Disk::default();
         } else if without == Without::Accounts {
             disk.record.account = None;
-            // Without the account of its writes, a recovery can only compare the times until which
-            // the nodes served. Make that go wrong with a fast clock in rack a.
+            // This mutation removes the node's saved list of the writes that it has received. A
+            // recovery can then only compare the times until which the nodes served. Make that
+            // comparison go wrong with a fast clock in rack a.
             let fast = if name.contains("-dc1-a-") { 600_000 } else { 0 };
             disk.record.served_until = disk.record.served_until.map(|_| moment(fast));
         }
@@ -244,7 +245,8 @@ impl World {
         };
         self.write_conditions(name, vec![said]);
         if let Some(home) = self.homes.get(name) {
-            // The operator looks up the volume of an unschedulable pod.
+            // Provide the volume's node affinity, because the operator looks up the volume of an
+            // unschedulable pod.
             let facts = VolumeFacts {
                 hosts: vec![("kubernetes.io/hostname".to_owned(), home.clone())],
             };
@@ -323,8 +325,8 @@ impl World {
         over
     }
 
-    /// Kills a Kubernetes node for good, and returns the names of its pods. The pod objects stay in
-    /// the API server, and the node's local volumes are lost.
+    /// Kills a Kubernetes node permanently, and returns the names of its pods. The pod objects stay
+    /// in the API server, and the node's local volumes are lost.
     pub(crate) fn host_dies(&mut self, host: &str, death: Death) -> Vec<String> {
         self.say(format!("Kubernetes node {host} dies for good: {death:?}"));
         if let Seen::Known(nodes) = &mut self.server.objects.kubernetes_nodes {

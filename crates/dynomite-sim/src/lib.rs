@@ -1,19 +1,19 @@
-//! The simulation: the real planner, lifecycles and engines, with simulated Kubernetes, stores and
-//! clients.
+//! Tests rings in a deterministic simulation. The operator's planner, the sidecars' state machines
+//! and the engines are the real code. Kubernetes, the stores and the clients are simulated.
 //!
 //! The files, in reading order:
 //!
 //! - `world`: the configuration, and one step of virtual time
-//! - `federation`: three worlds as datacenters with a home
+//! - `federation`: up to three linked datacenters, each a `world`
 //! - `generator/`: draws a ring and a schedule of faults from a seed, runs them, and shrinks failures
 //! - `scenario/`: scripted runs with their own checks, and faults that the generator uses too
-//! - `oracle/`, `end_state`: the invariants, and the comparison of two runs
-//! - `operator`: the operator's reconcile passes
-//! - `bucket_tasks`: the operator's tasks in the backup bucket, and the scratch pod
+//! - `oracle/`, `end_state`: the checks of invariants, and the comparison of two runs
+//! - `operator`: the operator's reconcile loop
+//! - `bucket_tasks`: the operator's tasks in the backup bucket, and the pod that verifies backups
 //! - `api_server`, `kubernetes`: objects; scheduler and kubelet
 //! - `application`: the clients of the Service
 //! - `history/`: racing requests, and the checks of their replies
-//! - `ring/`: pods with their lifecycles and engines, and the network between them
+//! - `ring/`: pods with their sidecars and engines, and the network between them
 //! - `store/`, `key_name`: the model of a store; the names of keys in other databases than 0
 //! - `mutation`, `random`, `time`: safeguards that tests disable; seeded random numbers; clocks
 //!

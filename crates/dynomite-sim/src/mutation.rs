@@ -1,31 +1,33 @@
-//! The safeguards of the product that a mutation test can disable.
+//! Lists the safeguards of the product that a mutation test can disable.
 
 use dynomite_api::contract::{NodeReport, StoredPosition};
 use dynomite_engine::Protection;
 
-/// A safeguard that is disabled in a world, to check that the oracles notice the resulting bug.
+/// A safeguard to disable in a simulation, to test that the simulation's checks notice the
+/// resulting bug.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Without {
     #[default]
     Nothing,
     /// The engine uses the store even if the store's data is not proven complete.
     Proof,
-    /// A node accepts any desired document, however old, and does not report its cluster
-    /// generation.
+    /// A node accepts any configuration from the operator, however old. It also does not report
+    /// which generation of the DynomiteCluster it has.
     OrderOfDocuments,
-    /// Every desired document tells its node to serve.
+    /// Every configuration from the operator tells its node to serve clients.
     ServeGate,
     /// Pods are replaced two at a time.
     Headroom,
-    /// Waits are left out of the status.
+    /// The status does not list what the operator is waiting for.
     Reasons,
-    /// Every desired document grants `AcceptLocal`, which lets a node serve its own unproven data.
+    /// Every configuration from the operator grants `AcceptLocal`, which lets a node serve its own
+    /// data without a proof.
     Grants,
     /// The operator does not learn which writes the nodes have received.
     Numbers,
-    /// Nodes that are lost for good are not replaced.
+    /// The operator does not replace nodes that are permanently lost.
     Replacement,
-    /// Nodes ignore holds, which should take them out of service.
+    /// Nodes keep serving when the operator takes them out of service, for example for a restore.
     Holds,
     /// A restarted sidecar forgets which processes an administrator has stopped.
     HaltedProcesses,
@@ -33,34 +35,36 @@ pub enum Without {
     SteadyClock,
     /// Stores report too early that their files hold the copied data.
     Files,
-    /// A node that restarts has no record of the writes that it had received.
+    /// A node that restarts forgets which writes it had received.
     Accounts,
-    /// The planner does not learn the applied log positions that are stored in the stores' files.
+    /// The operator's planner does not learn which log entry each store's files have applied last.
     AppliedPositions,
-    /// A node does not learn its donor's position in the log.
+    /// A node does not learn its donor's position in the replicated log.
     DonorPosition,
     /// A restarted node does not learn which writes its donors have.
     DonorWrites,
-    /// In a warm-up, the donor's replication stream continues past the cutover, and nothing detects
-    /// that.
+    /// In a warm-up, the store keeps replicating from its donor after the node has switched to live
+    /// writes, and nothing detects that.
     Cut,
-    /// The planner assumes that every replica is admitted as a voter.
+    /// The operator's planner assumes that every replica is admitted as a voter.
     Admission,
-    /// The planner assumes that every replica is admitted as a voter, and has a majority.
+    /// The operator's planner assumes that every replica is admitted as a voter, and reaches a
+    /// majority.
     Votes,
     /// In a rescale, no engine deletes the keys that it does not own, and the planner assumes that
     /// this cleanup is done.
     Sweep,
     /// A node that shuts down does not learn of writes that only it has.
     Drain,
-    /// The planner does not learn of unreplicated writes, which only one node has.
+    /// The operator's planner does not learn of unreplicated writes, which only one node has.
     LoneWrites,
     /// One safeguard of the engines is disabled.
     Engine(Protection),
 }
 
 impl Without {
-    /// Removes from a node's report the facts that the planner must not see under this mutation.
+    /// Removes facts from a node's report, if this mutation works by hiding those facts from the
+    /// operator's planner.
     pub(crate) fn hide_in(self, report: &mut NodeReport) {
         if let (Self::OrderOfDocuments, Some(mark)) = (self, &mut report.desired) {
             mark.cluster_generation = 0;

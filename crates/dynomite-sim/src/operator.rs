@@ -1,6 +1,6 @@
-//! The simulated operator. In each *pass* (one reconcile), it observes the cluster, plans, executes
-//! the actions one by one, and publishes the status. Its view may be stale, and it may die after
-//! any action.
+//! Simulates the operator. In each *pass* (one reconcile), the operator observes the cluster,
+//! plans, executes the actions one by one, and publishes the status. Its view may be stale, and it
+//! may die after any action.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -20,29 +20,31 @@ use crate::oracle::untold_wait;
 use crate::time::shown;
 use crate::world::{World, defaults};
 
-/// The interval at which the objects are saved, to serve as stale views later, in milliseconds.
+/// How often the Kubernetes objects are copied, in milliseconds. The operator later gets these
+/// copies as stale views.
 const SAVE_VIEW_INTERVAL_MS: u64 = 500;
 /// How long a crashed operator stays down, in milliseconds.
 const RESTART_DELAY_MS: u64 = 2000;
-/// If nothing has changed, passes are skipped for at most this many milliseconds.
+/// If nothing has changed, reconciles are skipped for at most this many milliseconds.
 const IDLE_PASS_INTERVAL_MS: u64 = 3500;
 
 #[derive(Default)]
 pub struct SimulatedOperator {
-    /// The time of the next pass, in milliseconds.
+    /// The time of the next reconcile, in milliseconds.
     pub pass_at: u64,
-    /// The nodes that the operator cannot reach, each with the time at which that ends, in
-    /// milliseconds.
+    /// For each node that the operator cannot reach, the time at which it becomes reachable again,
+    /// in milliseconds.
     pub mute: BTreeMap<String, u64>,
     /// If set, the operator dies when its count of actions reaches this number.
     pub dies_after: Option<usize>,
     pub actions: usize,
-    /// The number of consecutive passes with no action, no wait, and an unchanged status.
+    /// The number of consecutive reconciles that had nothing to do, waited for nothing, and left
+    /// the status unchanged.
     pub quiet: u32,
-    /// Like `quiet`, but ignores changes of the status. The lag between datacenters changes the
-    /// status for as long as clients write.
+    /// Like `quiet`, but also counts reconciles that change the status. This is needed with linked
+    /// datacenters, whose lag changes the status for as long as clients write.
     pub(crate) idle: u32,
-    /// Whether an action of the last pass failed.
+    /// Whether an action of the last reconcile failed.
     pub failed: bool,
     /// The offset of the operator's clock, in milliseconds.
     pub clock_ms: i64,
@@ -51,7 +53,8 @@ pub struct SimulatedOperator {
     grace_periods: GracePeriods,
     pub(crate) bucket_tasks: BucketTasks,
     history: VecDeque<(u64, Observed, DynomiteCluster)>,
-    /// The time and the inputs of the last pass.
+    /// The time of the last reconcile, and its inputs: the API server's resource version and the
+    /// nodes' reports.
     seen: (u64, u64, Vec<Option<NodeReport>>),
 }
 
@@ -69,7 +72,8 @@ impl SimulatedOperator {
     }
 }
 
-/// A report without the counters that change constantly under load.
+/// A node's report without the counters that change constantly under load, so that reports can be
+/// compared.
 fn without_counters(mut report: NodeReport) -> NodeReport {
     report.at = Timestamp::UNIX_EPOCH;
     if let Some(end) = report.archive.as_mut().and_then(|it| it.chain.as_mut()) {
@@ -164,8 +168,8 @@ impl World {
         self.operator.last = plan;
     }
 
-    /// Whether a pass is needed. The same inputs give the same plan, so passes are skipped while
-    /// nothing changes, for up to [`IDLE_PASS_INTERVAL_MS`].
+    /// Whether a reconcile is needed. The same inputs give the same plan, so reconciles are skipped
+    /// while nothing changes, for up to [`IDLE_PASS_INTERVAL_MS`].
     fn sees_news(&mut self) -> bool {
         let now = self.now;
         let mute = &self.operator.mute;
@@ -227,7 +231,8 @@ impl World {
             .cloned();
         if let Some((_, old, resource)) = old {
             view.fresh = false;
-            // Each kind of object has its own watch, and any watch may lag.
+            // Decide for each kind of object whether it is stale, because each kind has its own
+            // watch.
             let lags: Vec<bool> = (0..7)
                 .map(|_| self.config.stale_at_once || self.random.one_in(2))
                 .collect();
@@ -362,9 +367,9 @@ impl World {
         Some(outcome)
     }
 
-    /// Resumes an operator that was paused, and does not know that another operator has become the
-    /// leader. The lease blocks its applies. Its desired documents and deletions still go out, so
-    /// they must be safe on their own.
+    /// Simulates an old operator process that resumes after a pause, and does not know that it has
+    /// lost its lease. The lease check blocks its applies. But it still sends configurations to
+    /// nodes and deletes objects, so those actions must be safe on their own.
     pub(crate) fn late_leader(&mut self) {
         let now = self.now;
         let (due, later) = std::mem::take(&mut self.late)
@@ -378,9 +383,9 @@ impl World {
                     address, desired, ..
                 } => drop(self.assign(address, desired)),
                 action @ (Action::Delete { .. } | Action::DeleteAtOnce { .. }) => {
-                    // Skip the oracle for disruptions. The preconditions of this deletion cover
-                    // only its own pod, so it cannot account for pods that the new operator has
-                    // taken down.
+                    // Do not check whether this deletion leaves enough replicas. Its preconditions
+                    // cover only its own pod, so it cannot account for pods that the new operator
+                    // has taken down.
                     let _ = self.call_kubernetes(|it| it.act(action));
                 }
                 _ => {}
@@ -398,8 +403,8 @@ impl World {
         self.operator.seen = (0, 0, Vec::new());
     }
 
-    /// Sends a desired document to the node at the address. An error has a flag, which is true if
-    /// the node has merely rejected the document as outdated, and the reason.
+    /// Sends a configuration to the node at the address. An error consists of a flag and a reason.
+    /// The flag is true if the node has merely rejected the configuration as outdated.
     fn assign(
         &mut self,
         address: &str,
@@ -416,8 +421,9 @@ impl World {
         if self.ring.node_report(node).is_none() {
             return unreachable;
         }
-        // Ignore the stored list of quorum racks if it comes from an earlier pod whose rack did not
-        // count. Such a list may be arbitrarily old.
+        // `held` is the node's current list of the racks that count for the quorum, which is
+        // compared with the new list below. Ignore it if an earlier pod saved it while its own rack
+        // did not count, because such a list may be arbitrarily old.
         let held = self.ring.nodes[node]
             .disk
             .desired
@@ -433,7 +439,7 @@ impl World {
                 }
                 self.check_document(&name, desired);
                 self.check_renewal(&name);
-                // The response may be lost too.
+                // The node has the configuration, but its response may still be lost.
                 if self.ring.is_lost() {
                     return unreachable;
                 }
@@ -453,8 +459,8 @@ impl World {
     ) {
         let previous = view.resource.status.as_ref();
         let made = status(cluster, &view.observed, plan, previous, outcome, now);
-        // The status may omit a new wait during its grace period. So the oracle gets a status that
-        // is computed without grace periods.
+        // Check a status that is computed without grace periods. During a grace period, the real
+        // status may omit something that the operator has just begun to wait for.
         let mut blunt = if untold_wait(plan, &made).is_some() {
             let impatient = Outcome {
                 grace_periods: None,
@@ -481,8 +487,9 @@ impl World {
         if previous != Some(&made) {
             self.server.publish(made);
         }
-        // These waits are only notices, which block nothing. They stay until an engine restarts or
-        // an administrator edits the spec.
+        // These two reasons do not keep the operator from counting as idle, because they are only
+        // notices and block nothing. They stay until an engine restarts or an administrator edits
+        // the spec.
         let only_informs = plan
             .waits
             .iter()
@@ -499,8 +506,8 @@ impl World {
     }
 }
 
-/// The mutation [`Without::Headroom`]: whenever the plan deletes a pod, it deletes a second pod
-/// too.
+/// Injects the bug [`Without::Headroom`]: whenever the plan deletes a pod, this adds the deletion
+/// of a second pod.
 fn disrupt_more(plan: &mut Plan, observed: &Observed) {
     let first = plan.actions.iter().find(|p| p.action.disrupts()).cloned();
     let Some(mut planned) = first else { return };
@@ -524,7 +531,7 @@ fn disrupt_more(plan: &mut Plan, observed: &Observed) {
     }
 }
 
-/// The objects that the watches showed.
+/// The kinds and names of the objects that the operator has seen through its watches.
 fn watched(observed: &Observed) -> BTreeSet<(ObjectKind, String)> {
     fn names<T>(kind: ObjectKind, all: &BTreeMap<String, T>) -> Vec<(ObjectKind, String)> {
         all.keys().map(|name| (kind, name.clone())).collect()

@@ -1,8 +1,8 @@
-//! Seeded random numbers: the same seed gives the same world.
+//! Generates random numbers from a seed, so that the same seed gives the same run.
 
 use std::time::Duration;
 
-/// A source of numbers that look random and follow from a seed (`SplitMix64`).
+/// A seeded pseudorandom number generator (`SplitMix64`).
 #[derive(Clone, Debug)]
 pub struct Random(u64);
 

@@ -1,4 +1,4 @@
-//! Virtual time, and the clocks that show it.
+//! Converts the simulated time into the timestamps that clocks show.
 
 use std::time::Duration;
 
@@ -8,12 +8,13 @@ pub const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// The timestamp of a virtual time in milliseconds.
+/// The timestamp of the moment `millis` milliseconds after the start of the simulation.
 pub(crate) fn moment(millis: u64) -> Timestamp {
     shown(ms(millis), 0)
 }
 
-/// A moment as shown by a clock that is off by `off_ms` milliseconds.
+/// The timestamp that a clock shows at the simulated time `now`, if the clock is off by `off_ms`
+/// milliseconds.
 pub(crate) fn shown(now: Duration, off_ms: i64) -> Timestamp {
     Timestamp::from_millisecond(unix_millis(now, off_ms)).unwrap_or_default()
 }

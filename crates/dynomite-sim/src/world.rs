@@ -1,4 +1,5 @@
-//! The world: one ring in one namespace, its clients, its operator, and virtual time that passes in steps.
+//! Defines the *world*: one simulated ring with its Kubernetes namespace, its clients and its
+//! operator. Simulated time passes in fixed steps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -33,12 +34,13 @@ pub(crate) const EARLIER_IMAGE: &str = "operator:0";
     reason = "each answers a question of its own"
 )]
 pub struct WorldConfig {
-    /// The number of the datacenter, from 0.
+    /// The index of the datacenter, counted from 0.
     pub datacenter: usize,
-    /// Whether another datacenter is the home. If so, losing this datacenter's stores excuses no
-    /// lost write.
+    /// Whether another datacenter is the home. If so, the checks allow no lost write when this
+    /// datacenter loses its stores.
     pub follows: bool,
-    /// Whether the spec asks for local writes.
+    /// Whether the spec asks for local writes, which a follower datacenter acknowledges without
+    /// waiting for the home.
     pub writes_locally: bool,
     pub racks: usize,
     /// The number of nodes in each rack.
@@ -49,7 +51,8 @@ pub struct WorldConfig {
     pub persistent: bool,
     /// Whether writes need a quorum.
     pub quorum: bool,
-    /// Whether the spec has `durability: Disk`. No crash then excuses a loss.
+    /// Whether the spec has `durability: Disk`. The checks then allow no lost write after any
+    /// crash.
     pub durable: bool,
     /// Whether engines start in the state `NORMAL`. Otherwise they start on standby.
     pub starts_normal: bool,
@@ -60,18 +63,21 @@ pub struct WorldConfig {
     /// Whether the operator gives its pods the image of an older release, which supports only
     /// database 0.
     pub has_earlier_images: bool,
-    /// Whether each token must always have enough ready replicas, once it has had enough.
+    /// Whether to check that each token always has enough ready replicas, once it has had enough.
     pub calm: bool,
-    /// How many milliseconds old the operator's view may be.
+    /// The maximum age of the operator's view of the Kubernetes objects, in milliseconds. With 0,
+    /// the view is never stale.
     pub stale_ms: u64,
     /// How long the operator is down in the scenario `OperatorAway`, in milliseconds.
     pub away_ms: u64,
     /// Whether a stale view is stale for all kinds of object together. Otherwise some kinds lag and
     /// others do not.
     pub stale_at_once: bool,
-    /// Whether the spec asks for the classical mode, instead of the default mode with leaders.
+    /// Whether the spec asks for the classical (leaderless) mode, instead of the default mode with
+    /// leaders.
     pub classical: bool,
-    /// Whether the faults make serving replicas miss writes for a while.
+    /// Whether the run has faults, such as partitions, that make serving replicas miss writes for a
+    /// while.
     pub misses_writes: bool,
     /// Whether no write may be lost, because every node that stops shuts down gracefully.
     pub in_order: bool,
@@ -86,7 +92,7 @@ pub struct WorldConfig {
     pub errors: u64,
     /// Whether a paused operator sometimes resumes and executes its old plan much later.
     pub late: bool,
-    /// The safeguard that is disabled.
+    /// The safeguard of the product that a mutation test disables in this run.
     pub without: Without,
 }
 
@@ -131,7 +137,7 @@ impl WorldConfig {
     }
 
     /// Whether the spec must ask for leaders explicitly. A ring that starts with one rack is
-    /// classical by default, and several databases need leaders.
+    /// leaderless by default, but several databases need leaders.
     pub(crate) fn asks_for_order(&self) -> bool {
         self.racks == 1 && self.databases != [0]
     }
@@ -146,9 +152,10 @@ impl WorldConfig {
     }
 }
 
-/// One ring and everything around it.
+/// One simulated ring, with its Kubernetes cluster, its operator, its clients and the checks of its
+/// invariants.
 pub struct World {
-    /// The time since the world began, milliseconds.
+    /// The simulated time since the start of the run, in milliseconds.
     pub now: u64,
     pub config: WorldConfig,
     pub random: Random,
@@ -156,7 +163,7 @@ pub struct World {
     pub ring: Ring,
     pub(crate) application: Application,
     pub operator: SimulatedOperator,
-    /// The invariants.
+    /// The state of the invariant checks.
     pub(crate) oracle: Oracle,
     /// For each pod with a local volume, the Kubernetes node that has the volume.
     pub homes: BTreeMap<String, String>,
@@ -165,7 +172,7 @@ pub struct World {
     pub late: Vec<(u64, Vec<Planned>)>,
     pub(crate) runtimes: BTreeMap<String, PodRuntime>,
     pub(crate) controller_at: u64,
-    /// The version of the objects at the controller's last run.
+    /// The API server's resource version when the Kubernetes controllers last ran.
     pub(crate) controller_saw: u64,
     pub(crate) addresses: u64,
 }
@@ -192,7 +199,8 @@ fn resource(config: &WorldConfig) -> DynomiteCluster {
         .take(config.racks)
         .map(|letter| json!({"name": format!("{datacenter}-{letter}"), "zone": format!("zone-{letter}")}))
         .collect();
-    // The only replica of a single rack is a quorum, but the API rejects `DC_QUORUM` for one rack.
+    // Use `DC_ONE` for a single rack, because the API rejects `DC_QUORUM` there. The only replica
+    // is a quorum anyway.
     let level = if config.quorum && config.racks > 1 {
         "DC_QUORUM"
     } else {
@@ -287,7 +295,7 @@ impl World {
         world
     }
 
-    /// Adds a line to the transcript.
+    /// Adds a line to the log of the run.
     pub fn say(&mut self, line: impl AsRef<str>) {
         self.ring.say(line);
     }
@@ -307,8 +315,8 @@ impl World {
         self.follow_ring()
     }
 
-    /// The rest of a step after the ring has advanced: runs Kubernetes, the application, the
-    /// operator and the oracles.
+    /// Completes a step after the ring's nodes have advanced: runs Kubernetes, the application, the
+    /// operator and the invariant checks.
     pub(crate) fn follow_ring(&mut self) -> Result<(), String> {
         self.now += STEP_MS;
         self.oracle.ledger.follow_map(&self.ring);
@@ -369,7 +377,7 @@ impl World {
         self.nodes().map(|node| node.uid.clone()).collect()
     }
 
-    /// The name of a random running pod; of the first node if no pod runs.
+    /// The name of a random running pod, or of the first node if no pod runs.
     pub(crate) fn any_node(&mut self) -> String {
         let names = self.running();
         let first = &self.ring.nodes[self.own().start].name;
@@ -429,7 +437,8 @@ impl World {
             .all(|name| self.in_endpoints(name) && self.node(name).is_some_and(Node::is_ready))
     }
 
-    /// Describes why the world has not settled.
+    /// Describes why the cluster has not settled: which nodes are not ready, and what the operator
+    /// is doing.
     pub fn lacks(&self) -> String {
         let mut words = Vec::new();
         for name in self.declared() {

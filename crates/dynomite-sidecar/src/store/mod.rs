@@ -1,7 +1,7 @@
 //! The interface between the sidecar and each kind of store.
 //!
-//! Each kind has a folder that implements [`Store`], and [`of`] is the only place that chooses
-//! between them. [`sockets`], [`figures`] and [`resp`] have what the kinds share.
+//! Each kind of store has a submodule that implements [`Store`], and only [`of`] chooses between
+//! them. [`sockets`], [`figures`] and [`resp`] contain the code that the kinds share.
 
 mod backups;
 mod figures;
@@ -32,8 +32,8 @@ use crate::site::Site;
 pub use backups::{SnapshotBytes, StoreBackups, StoreBefore};
 pub use resp::{StoreError, connect, describe, is_reply};
 
-/// Converts the outcome of a command without a result into an event. The lifecycle receives an
-/// error as text.
+/// Converts the outcome of a store command into an event for the node's state machine. The event
+/// carries no value on success, and the error's text on failure.
 pub(crate) fn answer<T>(id: CommandId, outcome: Result<T, impl Display>) -> Event {
     match outcome {
         Ok(_) => Event::Done(id),
@@ -49,8 +49,8 @@ pub fn of(kind: StoreKind) -> &'static dyn Store {
     }
 }
 
-/// The store kind of a node. A node without a desired document starts no store, so the default kind
-/// is fine for it.
+/// The kind of store that a node runs. A node that has no configuration from the operator yet
+/// starts no store, so it gets the default kind.
 pub(crate) fn of_node(desired: Option<&NodeDesired>) -> &'static dyn Store {
     of(desired.map_or_default(|it| it.store.kind))
 }
@@ -58,7 +58,8 @@ pub(crate) fn of_node(desired: Option<&NodeDesired>) -> &'static dyn Store {
 /// What the sidecar must know about a kind of store.
 #[async_trait]
 pub trait Store: Sync {
-    /// The text of the store's configuration file. An error says what to change in the resource.
+    /// The text of the store's configuration file. An error says what to change in the
+    /// DynomiteCluster.
     fn configuration(&self, desired: &NodeDesired, site: &Site) -> Result<String, SettingError>;
 
     /// The files and folders in the store's directory from which it loads its data.
@@ -81,7 +82,8 @@ pub trait Store: Sync {
 
     fn client(&self, site: Arc<Site>, gate: Arc<Gate>) -> Box<dyn StoreClient>;
 
-    /// How the engine's client port is checked.
+    /// The health check request for the engine's client port, in the protocol of this kind of
+    /// store.
     fn ping(&self) -> Ping {
         resp::PING
     }
@@ -91,8 +93,9 @@ pub trait Store: Sync {
         None
     }
 
-    /// Lua code that replaces some of the functions with which a comparison reads Redis values. The
-    /// whole script then runs read-only.
+    /// Lua code for the script that compares the data of replicas. It replaces some of the
+    /// functions with which that script reads Redis values. If this is set, the whole script runs
+    /// read-only.
     fn value_readers(&self) -> Option<&'static str> {
         None
     }
@@ -100,11 +103,12 @@ pub trait Store: Sync {
     /// The store's part of the metrics page; `None` if the store does not answer.
     async fn metrics(&self, socket: &Path) -> Option<String>;
 
-    /// Reads the donor's state over a new stream, so that the donor's sidecar authorises each read.
+    /// Reads the state of the donor's store. Opens a new connection each time, so that the donor's
+    /// sidecar authorises each read.
     ///
-    /// `begins_copy` says whether the copy starts right after this read. Only then must the local
-    /// store respond too, because a node may also be searching for a donor precisely because its
-    /// own store hangs.
+    /// `begins_copy` says whether the copy starts right after this read. Only in that case must the
+    /// local store respond too. At other times, the node may be searching for a donor precisely
+    /// because its own store hangs.
     async fn read_donor(
         &self,
         site: &Site,
@@ -116,11 +120,11 @@ pub trait Store: Sync {
         false
     }
 
-    /// Serves one stream of a peer, and allows only the requests of a copy. Temporary files go
-    /// into `scratch`.
+    /// On a donor: serves the connection of a peer that copies this store, and allows only the
+    /// requests that a copy needs. Temporary files go into `scratch`.
     ///
-    /// All nodes of a cluster have the same certificate. Without a filter, an attacker who
-    /// controls one node could empty all other nodes through their streams.
+    /// The filter is needed because all nodes of a cluster have the same certificate. Without it,
+    /// an attacker who controls one node could empty the stores of all other nodes.
     async fn donate(
         &self,
         store: UnixStream,
@@ -129,7 +133,8 @@ pub trait Store: Sync {
         sent: &AtomicU64,
     ) -> io::Result<()>;
 
-    /// Relays one connection of the tunnel until it closes, and adds the donor's bytes to `count`.
+    /// Relays the local store's replication connection to its donor until the connection closes.
+    /// Adds the bytes received from the donor to `count`.
     async fn relay(
         &self,
         _site: &Site,
@@ -141,8 +146,8 @@ pub trait Store: Sync {
         pipe(donor, store, count).await
     }
 
-    /// Replaces the store's items with the donor's, while the engine applies the ring's writes.
-    /// Only a store without a replication stream needs this.
+    /// Replaces the store's items with the donor's, key by key, while the engine keeps applying the
+    /// ring's writes. Only a kind of store that has no replication needs this.
     async fn fill(&self, _site: &Site, _watch: &dyn FillWatch) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
@@ -166,7 +171,7 @@ pub struct Ping {
     pub(crate) healthy: &'static [&'static str],
 }
 
-/// Work on a store's files that is repeated every second, and may block.
+/// A maintenance job on a store's files. The sidecar runs it every second, and it may block.
 pub(crate) type Upkeep = Box<dyn FnMut() -> io::Result<()> + Send>;
 
 /// Checks the local store, and sends it commands. The client is replaced after a failed check.
@@ -184,15 +189,16 @@ pub trait StoreClient: Send {
 
 #[derive(Clone, Debug)]
 pub enum StoreCommand {
-    /// Become a replica of the tunnel's port.
+    /// Become a replica of the donor, through the sidecar's loopback port.
     CopyDonor,
     Detach,
-    /// Remove all items of a cache.
+    /// Remove all items. Only memcached supports this.
     Empty,
     KillScript,
     Save,
     RewriteFiles,
-    /// Become a replica of the engine's feed (its stream of replicated writes), and keep the data.
+    /// Become a replica of the local engine, which passes on the leader's writes. The store keeps
+    /// its data.
     FollowFeed,
     Setting {
         name: String,

@@ -1,7 +1,9 @@
-//! Exposes the store's socket to the engine, and withdraws it.
+//! Controls whether the engine can reach the store, by moving the store's Unix socket between two
+//! paths.
 //!
-//! The store listens in a private directory. Renaming the socket file to the path in `dynomite.yml`
-//! exposes it. The file belongs to one run of the store, so after a crash that path refuses
+//! The store listens in a private directory, which only the sidecar uses. To *expose* the socket,
+//! the sidecar renames it to the path that the engine connects to, as set in `dynomite.yml`. The
+//! socket file belongs to one store process, so after a crash of the store that path refuses
 //! connections.
 
 use std::os::unix::fs::MetadataExt as _;
@@ -26,9 +28,9 @@ pub(crate) fn current(site: &Site) -> PathBuf {
     }
 }
 
-/// A run id for a store that reports none itself. Each run creates a new socket file, and a rename
-/// keeps that file's inode and time. To detect a restart, read the id both before and after
-/// querying the store.
+/// A run id for a store that reports none itself. The id consists of the socket file's inode and
+/// modification time. Each start of the store creates a new socket file, and a rename changes
+/// neither value. To detect a restart, read the id both before and after querying the store.
 pub(crate) fn run_id(site: &Site) -> io::Result<String> {
     let file = fs::metadata(current(site))?;
     Ok(format!(
@@ -42,7 +44,8 @@ pub(crate) fn run_id(site: &Site) -> io::Result<String> {
 /// Makes the store reachable for the engine.
 pub(crate) fn expose(site: &Site) -> io::Result<()> {
     match fs::rename(site.store_private_socket(), site.store_socket()) {
-        // The socket is already exposed, perhaps by a sidecar that has crashed since.
+        // This is a success, because the socket is already at the engine's path. A sidecar that has
+        // since crashed may have moved it.
         Err(error) if error.kind() == io::ErrorKind::NotFound && listens(&site.store_socket()) => {
             Ok(())
         }
@@ -52,8 +55,9 @@ pub(crate) fn expose(site: &Site) -> io::Result<()> {
 
 /// Makes the store unreachable for the engine, by moving its socket back to the private directory.
 ///
-/// The exposed file may belong to a dead store while a new store already listens. The file is then
-/// removed, so that it does not replace the new store's socket.
+/// The socket at the engine's path may belong to a dead store, while a new store already listens in
+/// the private directory. The old socket is then removed, so that it does not replace the new
+/// store's socket.
 pub(crate) fn withdraw(site: &Site) -> io::Result<()> {
     let outcome = if listens(&site.store_private_socket()) {
         fs::remove_file(site.store_socket())

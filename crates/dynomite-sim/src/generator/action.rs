@@ -1,4 +1,4 @@
-//! The faults and the operations of a schedule.
+//! Defines the faults and operations from which the generator builds a random test schedule.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,12 +7,13 @@ use crate::random::Random;
 use crate::ring::{Freeze, Slowdown};
 
 /// Selects a node by its role at the moment of the action, so that a saved schedule keeps its
-/// meaning even if elections have other winners. Numbers wrap around.
+/// meaning even if elections have other winners. An index beyond the last replica wraps around.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Who {
-    /// The leader of the step's token, or its first replica if the token has no leader.
+    /// The leader of the token that the schedule's step targets, or that token's first replica if
+    /// there is no leader.
     Leader,
-    /// One of the token's other replicas.
+    /// The replica with this index among the token's replicas other than `Leader`.
     Other(usize),
 }
 
@@ -31,11 +32,12 @@ pub(super) enum Victim {
     Volume,
 }
 
-/// A fault or an operation. A `u8` is a set of racks as a bit mask, whose lowest bit is rack `a`.
+/// A fault or an operation that a test schedule applies to the ring. A `u8` is a set of racks as a
+/// bit mask, whose lowest bit is rack `a`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Action {
     Kill(Who, Victim),
-    /// All other replicas of the token fail together.
+    /// All replicas of the token fail together, except the selected replica.
     KillAllBut(Who, Victim),
     KillSidecar(Who),
     /// An administrator deletes the pod gracefully.
@@ -44,7 +46,7 @@ pub(super) enum Action {
     Blackout,
     Freeze(Who, Freeze),
     Slow(Who, Slowdown),
-    /// The engine's files give `EIO`.
+    /// The engine's file operations fail with `EIO`.
     FailVolume(Who),
     /// Offsets a machine's clock by this number of milliseconds.
     SetClock(Who, i64),
@@ -59,15 +61,16 @@ pub(super) enum Action {
     Reset,
     /// The network loses this percentage of packets.
     LosePackets(u64),
-    /// A client sends a write whose effect every follower's store rejects.
+    /// A client sends a write that the leader's store executes, but that every follower's store
+    /// rejects.
     Reject,
-    /// A client flushes a database that has none of the keys that the oracles check.
+    /// A client flushes a database that has none of the keys that the simulation checks.
     Flush,
     /// The operator is down for this number of milliseconds.
     KillOperator(u64),
     /// The operator cannot reach a node's sidecar for this number of milliseconds.
     Mute(Who, u64),
-    /// The step's datacenter is cut off from the other datacenters.
+    /// The datacenter that this step targets is cut off from the other datacenters.
     CutDatacenter,
     /// All faults end.
     Heal,
@@ -78,9 +81,9 @@ pub(super) enum Action {
     Replace(Who),
     SetRacks(u8),
     SetSize(u32),
-    /// Switches the ring between the mode with leaders and the classical mode.
+    /// Switches the ring between the mode with leaders and the classical (leaderless) mode.
     SwitchOrder,
-    /// The step's datacenter becomes the home.
+    /// The datacenter that this step targets becomes the home.
     Switchover,
 }
 
@@ -176,7 +179,7 @@ pub(super) const KINDS: [Draw; 27] = [
 ];
 
 impl Action {
-    /// Whether this action is possible in a ring of this shape.
+    /// Whether this action is possible in a ring with the configuration `shape`.
     pub(super) fn fits(self, shape: &Shape) -> bool {
         let (is_linked, has_replicas) = (shape.datacenters > 1, shape.racks > 1);
         match self {
@@ -198,8 +201,9 @@ impl Action {
         }
     }
 
-    /// Whether the action needs a ring of several racks. A single rack trusts its own files, so the
-    /// writes that this action destroys would be lost without a record.
+    /// Whether the action needs a ring of several racks, because it destroys writes on a node's
+    /// disk. A ring with a single rack trusts its own files, so it would lose those writes without
+    /// reporting the loss.
     pub(super) fn needs_replicas(self) -> bool {
         matches!(
             self,

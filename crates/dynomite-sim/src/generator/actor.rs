@@ -1,5 +1,5 @@
-//! Executes the steps of a schedule, and plays an administrator who follows the advice in the
-//! status.
+//! Applies the faults and operations of a test schedule to the simulated ring. Also simulates an
+//! administrator who follows the advice in the ring's status.
 
 use std::time::Duration;
 
@@ -26,9 +26,10 @@ const LARGEST: u32 = 3;
 pub(super) struct Actor {
     pub(super) all: Federation,
     pub(super) shape: Shape,
-    /// The number of actions that have found a target, and so had an effect.
+    /// The number of the schedule's actions that had an effect. An action without a suitable target
+    /// is skipped.
     pub(super) actions: usize,
-    /// The racks in whose zones no pod can be scheduled, each with its datacenter.
+    /// The racks in whose zones no pod can be scheduled, each with the index of its datacenter.
     closed_zones: Vec<(usize, &'static str)>,
     epoch: u16,
 }
@@ -62,9 +63,9 @@ impl Actor {
     pub(super) fn act(&mut self, step: &Step) -> Result<(), String> {
         let (datacenter, ordinal) = (step.place[0] % self.shape.datacenters, step.place[1]);
         self.all.ring.say(format!("next: {:?}", step.action));
-        // These actions destroy a volume, so even a reckless run applies them only to a replica
-        // that its token can spare. After the loss of the last volume, the ring would wait for an
-        // administrator.
+        // These actions destroy a volume. Apply them only to a replica that its token can spare,
+        // even in a run that may otherwise kill a majority (`is_reckless`). The ring would wait for
+        // an administrator after losing its last volume.
         let is_final = matches!(
             step.action,
             Action::Kill(_, Victim::Volume) | Action::Replace(_)
@@ -167,8 +168,9 @@ impl Actor {
             let ring = &mut self.all.ring;
             let pod = &ring.nodes[node];
             let (name, datacenter) = (pod.name.clone(), pod.datacenter);
-            // The files keep their newest contents if they were synced meanwhile: a copy is synced
-            // before it counts as complete, and a pod syncs when it terminates.
+            // Keep the newest contents of the files if they were synced during the delay. A node
+            // syncs a donor's copy before the copy counts as complete, and a pod syncs when it
+            // terminates.
             let is_newer = pod.syncs() || pod.uid != uid || pod.durable_at + ms(1000) > ring.now;
             let files = if is_newer { pod.files(ring.now) } else { files };
             if pod.has_pod() {
@@ -179,8 +181,8 @@ impl Actor {
         Ok(())
     }
 
-    /// Makes `heir` the home, but only if both rings are in sync, as the manual requires for a
-    /// switchover.
+    /// Makes the datacenter `heir` the home, but only if it is in sync with the current home, as
+    /// the manual requires for a switchover.
     fn switch_over(&mut self, heir: usize) -> Option<()> {
         let all = &mut self.all;
         let home = all.home();
@@ -195,7 +197,7 @@ impl Actor {
         self.all.ring.is_troubled(node) || self.closed_zones.contains(&(datacenter, rack))
     }
 
-    /// Ends all faults, except those of these nodes.
+    /// Ends all faults, except those of the nodes in `broken`.
     pub(super) fn heal_except(&mut self, broken: &[usize]) {
         self.all.ring.say("the faults end");
         self.all.ring.heal_except(broken);
@@ -217,7 +219,8 @@ impl Actor {
         }
     }
 
-    /// Ends all faults, and runs until no operator acts or waits.
+    /// Ends all faults, and runs until every datacenter is ready and its operator has nothing left
+    /// to do.
     pub(super) fn settle(&mut self) -> Result<(), String> {
         self.heal_except(&[]);
         for datacenter in self.all.all() {
@@ -237,7 +240,8 @@ impl Actor {
     }
 }
 
-/// Whether the engines run with leaders or classically, as the spec says.
+/// Whether all engines run in the replication mode that the spec sets: with leaders, or classical
+/// (leaderless).
 pub(super) fn has_its_mode(all: &mut Federation) -> bool {
     let (is_classical, has_replicas) = all.at(0, |it| {
         (it.config.classical, it.server.resource.spec.racks.len() > 1)
@@ -260,9 +264,9 @@ pub(super) fn follow_advice(all: &mut Federation) {
 }
 
 impl World {
-    /// Reacts to two refusals of the operator. It does not rescale a classical ring, so this
-    /// switches to leaders. It does not roll a pod that has the only copy of data in memory, so
-    /// this deletes the pods by hand.
+    /// Acts as an administrator would when the operator refuses a change. If the operator refuses
+    /// to rescale a classical (leaderless) ring, switches the ring to leaders. If it refuses to
+    /// restart a pod whose memory has the only copy of the data, deletes the pods by hand.
     fn follow_refusals(&mut self) {
         let waits = self.operator.last.waits.iter();
         let reasons: Vec<_> = waits.map(|it| it.wait.reason()).collect();
@@ -273,8 +277,8 @@ impl World {
                 self.begin_deletion(&name);
             }
         }
-        // Withdraw a pending replacement if the other racks were removed before it could begin,
-        // because no donor is left.
+        // Withdraw the requests to replace a node once only one rack is left, because the new node
+        // would have no donor.
         if self.server.objects.stateful_sets.len() == 1
             && self.declared().len() == self.running().len()
         {
@@ -327,8 +331,8 @@ impl World {
         }
     }
 
-    /// Whether the token can lose this node: enough other replicas have complete data and can vote,
-    /// so that every majority contains one of them.
+    /// Whether the node's token can lose this node safely. That needs enough other voting replicas
+    /// with complete data that every majority contains one of them.
     fn can_spare(&self, node: usize) -> bool {
         let own = &self.ring.nodes[node];
         let counts = |it: &&Node| {
@@ -392,8 +396,9 @@ impl World {
             Action::Roll => self.change_settings(self.now),
             Action::SetRacks(bits) => {
                 let (racks, least) = (self.racks_in(bits), if self.config.durable { 3 } else { 1 });
-                // Wait until the ring has served. A ring that shrinks to one rack keeps its several
-                // databases only if it has already served with them.
+                // Change the racks only after the ring has served clients. A ring that shrinks to
+                // one rack keeps its databases other than 0 only if it has already served with
+                // them.
                 let has_served = self.nodes().any(Node::has_serve_order);
                 (racks.len() >= least && has_served).then(|| self.set_racks(&racks))?;
             }
@@ -419,8 +424,8 @@ impl World {
             WriteOrder::One
         };
         self.pause_races();
-        // Stop the appends, because a classical ring guarantees nothing for a key with concurrent
-        // writers.
+        // Stop appending to shared lists and streams, because a leaderless ring guarantees nothing
+        // for a key with concurrent writers.
         self.application.sequences = None;
         let open = self.ring.operations.iter().filter(|it| it.reply.is_none());
         let raced = open.map(|it| it.word(1)).filter(|it| !it.starts_with('w'));

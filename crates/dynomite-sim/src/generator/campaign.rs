@@ -1,4 +1,5 @@
-//! Runs new seeds on several threads for a given time, and reports the failures that they find.
+//! Runs random simulations with consecutive seeds on several threads for a given time, and reports
+//! the failures that they find.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -18,7 +19,7 @@ pub struct Campaign {
     pub first_seed: u64,
     pub time: Duration,
     pub threads: usize,
-    /// The directory in which the shrunk schedules are saved.
+    /// The directory that gets a minimised schedule for each kind of failure.
     pub folder: PathBuf,
 }
 
@@ -27,15 +28,17 @@ struct Findings {
     runs: usize,
     requests: usize,
     actions: usize,
-    /// The time that all threads together have spent in runs, not counting shrinking.
+    /// The total time that the threads have spent in runs, without the time for minimising failed
+    /// schedules.
     busy: Duration,
     reached: BTreeSet<String>,
-    /// The seeds of each kind of failure.
+    /// For each kind of failure, the seeds that have failed in that way.
     failures: BTreeMap<String, Vec<u64>>,
 }
 
 impl Findings {
-    /// Returns the kind of the run's failure, if that kind is new.
+    /// Adds a finished run to the totals. Returns the kind of its failure, if no earlier run has
+    /// failed in that way.
     fn add(&mut self, seed: u64, mut run: Run, took: Duration) -> Option<String> {
         self.runs += 1;
         self.requests += run.requests;
@@ -56,7 +59,8 @@ impl Findings {
 }
 
 impl Campaign {
-    /// Prints its progress and its findings. Returns whether all runs have passed.
+    /// Runs seeds until the time is up, and prints the progress and the failures. Returns whether
+    /// all runs have passed.
     pub fn run(&self) -> io::Result<bool> {
         fs::create_dir_all(&self.folder)?;
         let (next, findings) = (AtomicU64::new(self.first_seed), Mutex::default());

@@ -1,6 +1,6 @@
-//! The liveness check at the end of a run. All faults are healed, except those of a minority of the
-//! racks. The Service must then serve every request, and must keep doing so when that minority
-//! recovers. The time limits are those of "When a ring serves again" in
+//! Checks at the end of a run that a healthy majority serves clients. All faults are healed, except
+//! those in a minority of the racks. The Service must then serve every request, and must keep doing
+//! so when that minority recovers. The time limits are those of "When a ring serves again" in
 //! `docs/reference/thresholds.md`.
 
 use dynomite_api::contract::{ConsistencyLevel, OrderRole};
@@ -16,26 +16,27 @@ use crate::world::World;
 
 /// The time that the ring gets for restarts, copies and elections, in milliseconds.
 const RECOVERY_TIMEOUT_MS: u64 = 30_000;
-/// For this long, no request may fail and the leaders must be stable. It is longer than the request
-/// timeout.
+/// A ring counts as recovered once no request has failed and the leaders have been stable for this
+/// many milliseconds. This is longer than the request timeout.
 const STABLE_WINDOW_MS: u64 = 7000;
 /// A node that cannot serve its clients leaves the Service's endpoints within this time.
 const UNREADY_GRACE_PERIOD_MS: u64 = 6000;
-/// After all replicas were down, the ring waits at least this long for their data to be merged.
+/// After all replicas were down, the ring may have to merge their diverged data. The check then
+/// allows at least this many extra milliseconds for the recovery.
 const MIN_MERGE_TIMEOUT_MS: u64 = 30_000;
 /// After all replicas were down, a majority waits this long for a missing replica, even in a
 /// durable ring.
 const MISSING_REPLICA_TIMEOUT_MS: u64 = 30_000;
-/// The elections that each token may have during [`STABLE_WINDOW_MS`]: one handover, and one return to the
-/// preferred replica.
+/// The number of elections that each token may have during [`STABLE_WINDOW_MS`]. One election hands
+/// over the leadership, and another returns it to the preferred replica.
 const ELECTIONS: usize = 2;
 /// The reasons that the status shows while the ring waits for a missing replica.
 const WAITS: [&str; 3] = ["AwaitingAdmission", "ReplicaMissing", "MergingReplicas"];
 
 pub(super) fn judge(actor: &mut Actor, choice: Option<usize>) -> Result<(), String> {
     let home = actor.all.home();
-    // Keep no minority broken in a ring that has never served, because an unreachable pod blocks a
-    // new ring. See `NeverServed` in `docs/runbooks/unavailable.md`.
+    // Heal every rack if the ring has never served, because an unreachable pod keeps a new ring
+    // from starting. See `NeverServed` in `docs/runbooks/unavailable.md`.
     let has_served = actor.all.nodes(home).any(Node::has_serve_order);
     let broken = choice
         .filter(|_| has_served)
@@ -52,8 +53,8 @@ pub(super) fn judge(actor: &mut Actor, choice: Option<usize>) -> Result<(), Stri
     if !serves_again(all, limit, &broken)? || broken.is_empty() {
         return Ok(());
     }
-    // Skip the rest of the check during a roll. While a minority is broken, restarting another pod
-    // may lose the majority for a moment. See "A restart while a zone is down" in
+    // Skip the rest of the check during a rolling restart. While a minority is broken, restarting
+    // another pod may lose the majority for a moment. See "A restart while a zone is down" in
     // `docs/reference/restarts.md`.
     let declared = all.at(home, |it| it.declared());
     let others = all.ring.all().filter(|it| !broken.contains(it));
@@ -61,9 +62,9 @@ pub(super) fn judge(actor: &mut Actor, choice: Option<usize>) -> Result<(), Stri
     if others.any(|it| (it.has_pod() || declared.contains(&it.name)) && !it.is_ready()) {
         return Ok(());
     }
-    // At `DC_ONE`, replicas serve even before they are admitted as voters. The recovering replica
-    // may then have the better log, so that they must copy its data and stop serving. Skip the
-    // check in that case.
+    // Skip the rest of the check if a serving replica is not yet admitted as a voter, which is
+    // possible at `DC_ONE`. The broken replica may then return with the better log. The serving
+    // replicas would have to stop serving and copy its data.
     if awaits_admission(all) {
         return Ok(());
     }
@@ -73,8 +74,8 @@ pub(super) fn judge(actor: &mut Actor, choice: Option<usize>) -> Result<(), Stri
     all.steps(STABLE_WINDOW_MS)?;
     let requests = all.ring.operations[first..].iter();
     let mut of_majority = requests.filter(|it| !broken.contains(&all.ring.node_of(it)));
-    // Appends to sequences are exempt. If both sides of a partition have written a sequence, an
-    // append may get an unknown outcome during the merge.
+    // Ignore failed appends to shared lists and streams. If both sides of a partition have written
+    // such a key, an append may get an unknown outcome while their data is merged.
     let is_judged = |it: &Operation| it.reply.is_some() && !it.word(1).starts_with(SEQUENCE_PREFIX);
     let failed = of_majority.find(|it| is_judged(it) && !it.is_served());
     check(failed.is_none(), || {
@@ -82,8 +83,8 @@ pub(super) fn judge(actor: &mut Actor, choice: Option<usize>) -> Result<(), Stri
     })
 }
 
-/// Chooses the racks that stay broken, at most as many as the home can spare, and returns their
-/// nodes.
+/// Chooses the racks that stay broken, and returns their nodes. The other racks of the home remain
+/// a majority.
 fn minority(actor: &mut Actor, home: usize, choice: usize) -> Vec<usize> {
     let (nodes, spare) = actor.all.at(home, |world| {
         let nodes: Vec<_> = world.own().map(|it| (world.rack_of(it), it)).collect();
@@ -99,8 +100,9 @@ fn minority(actor: &mut Actor, home: usize, choice: usize) -> Vec<usize> {
     stay.map(|(_, node)| node).collect()
 }
 
-/// Runs until the ring has served without failures for [`STABLE_WINDOW_MS`]. Returns false if the ring
-/// instead waits indefinitely for a missing replica, in a case where the manual says that it does.
+/// Runs until the ring has served without failures for [`STABLE_WINDOW_MS`]. Returns false if the
+/// ring waits indefinitely for a missing replica, and the manual allows that. Fails if the recovery
+/// takes too long for any other reason.
 fn serves_again(
     all: &mut Federation,
     limit: Option<u64>,
@@ -131,9 +133,9 @@ fn serves_again(
         if std::mem::replace(&mut seen_elections, all.ring.elections) != all.ring.elections {
             elected_at = Some(all.now);
         }
-        // A broken node may have reached the old leader but not the new leader. It then fails
-        // requests until it becomes unready, so its failures are excused for a short time after an
-        // election.
+        // Excuse the failed requests of a broken node for a short time after an election. That node
+        // may be able to reach the old leader but not the new leader, and then fails requests until
+        // it becomes unready.
         let is_leaving = |it: &Operation| {
             broken.contains(&all.ring.node_of(it))
                 && elected_at.is_some_and(|it| all.now < it + UNREADY_GRACE_PERIOD_MS)
@@ -144,11 +146,12 @@ fn serves_again(
         let failed =
             failed.map(|it| format!("{it:?} at {}", all.ring.nodes[all.ring.node_of(it)].name));
         watched += ended;
-        // Restart the count of elections when a pod was replaced, because a roll moves the leaders
-        // on purpose.
+        // Restart the count of elections when a pod was replaced, because a rolling restart moves
+        // the leaders on purpose.
         if pods != pod_uids(all) {
             (elections, pods) = (all.ring.elections, pod_uids(all));
-            // A single rack has no majority while one of its pods restarts.
+            // Restart the recovery timeout too, because a single rack cannot serve while one of its
+            // pods restarts.
             if all.at(0, |it| it.server.resource.spec.racks.len() == 1) {
                 begun = all.now;
             }
@@ -184,16 +187,16 @@ fn lacks_endpoint(all: &mut Federation) -> Option<String> {
     empty.map(|_| "a Service has no endpoint".to_owned())
 }
 
-/// Whether a follower at `DC_ONE` waits to be admitted as a voter. The engines are asked, because
-/// the status does not show this wait at `DC_ONE`.
+/// Whether a follower at `DC_ONE` waits to be admitted as a voter. Asks the engines, because the
+/// status does not show that at `DC_ONE`.
 fn awaits_admission(all: &mut Federation) -> bool {
     let is_at_one = !all.config(0).quorum;
     let mut facts = all.nodes(all.home()).map(Node::facts);
     is_at_one && facts.any(|it| it.role == OrderRole::Follower && !it.admitted)
 }
 
-/// Whether the ring waits for a missing replica. The nodes are checked as well as the status,
-/// because after all replicas were down, the status shows the wait only after a delay.
+/// Whether the ring waits for a missing replica. Checks the nodes as well as the status, because
+/// after all replicas were down, the status reports the missing replica only after a delay.
 fn waits_for_replica(all: &mut Federation) -> bool {
     let (awaits_admission, all) = (awaits_admission(all), &*all);
     let nodes = || all.nodes(all.home());
@@ -207,9 +210,9 @@ fn waits_for_replica(all: &mut Federation) -> bool {
         })
 }
 
-/// Whether a token waits for a replica that is running but unreachable. It does so without a time
-/// limit if no reachable replica has proven data with all writes. See "When a ring serves again" in
-/// the manual.
+/// Whether a token waits for a replica that is running but unreachable. The token waits without a
+/// time limit if every reachable replica lacks a proof or has missed writes. See "When a ring
+/// serves again" in the manual.
 fn awaits_unreachable_replica(all: &Federation, broken: &[usize]) -> bool {
     let nodes = &all.ring.nodes;
     let has_missed_writes = |node: &Node| {
@@ -236,7 +239,8 @@ impl World {
         let is_steady = self.server.objects.stateful_sets.len() == declared.len()
             && (resource.status.iter())
                 .any(|it| it.quorum_racks.iter().eq(declared.iter().copied()));
-        // A durable ring replaces a lost volume only while all other replicas are ready.
+        // A durable ring (one that syncs every write to disk) with a lost volume can spare no rack.
+        // The operator replaces that volume only while all other replicas are ready.
         let mut claims = self.server.objects.claims.values();
         let is_lost = |it: &PersistentVolumeClaim| {
             (it.status.as_ref()).is_some_and(|it| it.phase.as_deref() == Some("Lost"))

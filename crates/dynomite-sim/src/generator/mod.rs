@@ -1,10 +1,11 @@
-//! Generates random rings, faults and operations. A seed gives a [`Schedule`], which is plain data.
-//! So a schedule can be shrunk, saved and replayed, and it describes the same faults after the code
-//! has changed.
+//! Generates and runs random tests. A seed gives a [`Schedule`]: a ring, and the faults and
+//! operations that happen to it. A schedule is plain data, so it can be minimised, saved and
+//! replayed. A saved schedule still describes the same faults after the code has changed.
 //!
 //! - `shape`: the ring; `action`: the faults and operations; `schedule`: how a seed chooses both
-//! - `actor`: carries an action out; `liveness`: the phase in which only a minority stays broken
-//! - `shrinker`, `paths`, `campaign`: what `cargo xtask simulate` does with many runs
+//! - `actor`: executes an action; `liveness`: checks that a healthy majority serves clients
+//! - `shrinker`, `paths`, `campaign`: minimise failures, measure coverage, and run many seeds for
+//!   `cargo xtask simulate`
 
 mod action;
 mod actor;
@@ -26,19 +27,20 @@ use crate::mutation::Without;
 /// The statistics and the outcome of one run.
 #[derive(Debug)]
 pub struct Run {
-    /// The violation, if there was one.
+    /// The message of the check that has failed; `None` if the run has passed.
     pub failure: Option<String>,
-    /// The transcript.
+    /// The lines that describe what happened during the run.
     pub log: Vec<String>,
     pub requests: usize,
-    /// The number of actions that have found a target, and so had an effect.
+    /// The number of the schedule's actions that had an effect. An action without a suitable target
+    /// is skipped.
     pub actions: usize,
     reached: BTreeSet<String>,
 }
 
 impl Run {
-    /// The beginning of the failure message without node names and numbers, which groups similar
-    /// failures.
+    /// The kind of the run's failure, by which similar failures are grouped. It is the beginning of
+    /// the failure message, without node names and numbers.
     pub fn kind(&self) -> Option<String> {
         let mut words = Vec::new();
         // Take at least four words, because a short first part such as "in dc1" says only where the
@@ -93,16 +95,16 @@ fn play(actor: &mut Actor, schedule: &Schedule) -> Result<(), String> {
 /// when clients write again.
 fn ends_in_sync(actor: &mut Actor) -> Result<(), String> {
     actor.all.set_load(0);
-    // Reset all clocks. A classical ring does not report a wrong clock, so the simulated
-    // administrator may not have corrected it.
+    // Correct all clocks. A classical (leaderless) ring does not report a wrong clock, so the
+    // simulated administrator may not have corrected it.
     for node in &mut actor.all.ring.nodes {
         node.clock_ms = 0;
     }
     actor.settle()?;
     let is_misaddressed = actor.all.at(0, |it| it.oracle.misaddressed_at.is_some());
     if actor.all.config(0).misses_writes || is_misaddressed {
-        // Wait, because the last writes of a dead coordinator are counted as missed only some
-        // seconds later.
+        // Wait before comparing the replicas. If a node dies while it forwards writes, its peers
+        // notice only some seconds later that they have missed those writes.
         actor.all.steps(8000)?;
         actor.settle()?;
     }

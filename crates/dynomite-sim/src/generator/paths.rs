@@ -1,7 +1,9 @@
-//! The code paths that the generator should reach: the kinds of data loss, repair, merge and wait.
+//! Lists the code paths that the random tests should cover, and finds those that no run has
+//! reached. The paths handle lost writes, repairs of replicas, merges of diverged data, and states
+//! in which the ring waits.
 //!
-//! Each path is identified by a piece of text from an engine's log line or a record of lost writes,
-//! or by a reason that a sidecar or the status reports.
+//! Each path is identified by a piece of text. The text occurs in an engine's log line, in a report
+//! of lost writes, or in a reason that a sidecar or the status shows.
 
 use std::collections::BTreeSet;
 
@@ -76,7 +78,8 @@ const PATHS: [(&str, &[&str]); 4] = [
     ),
 ];
 
-/// The paths that are not among the `reached` lines and reasons.
+/// The expected code paths whose identifying text occurs in none of the `reached` log lines and
+/// reasons.
 pub(super) fn unreached(reached: &BTreeSet<String>) -> Vec<String> {
     let all = PATHS
         .iter()

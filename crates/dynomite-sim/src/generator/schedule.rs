@@ -1,4 +1,5 @@
-//! A schedule: everything that a seed chooses for a run, as plain data.
+//! Derives a test schedule from a seed, and reads and writes schedules as JSON. A schedule holds
+//! everything that the seed chooses for a run.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,8 +11,9 @@ use super::action::{Action, KINDS};
 use super::shape::Shape;
 use crate::random::Random;
 
-/// Upper bounds for the delay after an action, in milliseconds. They match the durations of writes
-/// in flight, an election, a restart, and the wait for a missing replica.
+/// Upper bounds for the delay after an action, in milliseconds. Each step picks one bound at
+/// random. The bounds match how long it takes to replicate a write, to elect a leader, to restart,
+/// and to give up on a missing replica.
 const MAX_STEP_DELAYS_MS: [u64; 7] = [50, 300, 1500, 1500, 4000, 4000, 14_000];
 
 /// A ring, and the faults and operations that happen to it. It is saved as JSON.
@@ -25,8 +27,8 @@ pub struct Schedule {
     pub seed: u64,
     pub(super) shape: Shape,
     pub(super) steps: Vec<Step>,
-    /// Selects the broken racks that stay broken during the liveness check. With `None`, all racks
-    /// are healed.
+    /// A number that chooses which of the broken racks stay broken during the final check that the
+    /// majority serves. With `None`, all racks are healed.
     #[serde(default)]
     pub(super) minority: Option<usize>,
 }
@@ -37,8 +39,8 @@ pub(super) struct Step {
     pub(super) action: Action,
     /// The time until the next step.
     pub(super) pause_ms: u64,
-    /// The target: the index of a datacenter, and the pod ordinal of a token. Both numbers wrap
-    /// around.
+    /// The target of the action: the index of a datacenter, and the ordinal of the pods that hold
+    /// the targeted token. A number that is too large wraps around.
     #[serde(default, skip_serializing_if = "is_first")]
     pub(super) place: [usize; 2],
 }
@@ -49,8 +51,8 @@ fn is_first(place: &[usize; 2]) -> bool {
 
 impl Schedule {
     pub fn of_seed(seed: u64) -> Self {
-        // Scramble the seed, because the simulated ring draws its random numbers from the unchanged
-        // seed.
+        // Scramble the seed to get independent random numbers, because the simulated ring uses the
+        // unchanged seed.
         let random = &mut Random::new(seed.rotate_left(17) ^ 0x5eed);
         let shape = Shape::draw(random);
         let searching = shape.with_search().filter(|_| seed.is_multiple_of(3));
@@ -89,8 +91,8 @@ impl Schedule {
     }
 }
 
-/// Writes JSON with one line for each step. Fields of the shape that have their default value are
-/// left out.
+/// Writes JSON with one line for each step. Parameters of the ring (`shape`) that have their
+/// default value are left out.
 impl fmt::Display for Schedule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (mut shape, plain) = (json!(self.shape), json!(Shape::default()));

@@ -1,4 +1,4 @@
-//! The ring of a run, its limits and its load.
+//! Chooses the parameters of the ring for a random test: its size, modes, limits and client load.
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,7 @@ use crate::ring::SEVERAL_DATABASES;
 use crate::world::{World, WorldConfig};
 
 /// The parameters of a generated ring. A field that is missing in JSON has its default, which is
-/// the simplest value. The shrinker changes fields towards their defaults.
+/// the simplest value. To minimise a failing test, the shrinker resets fields to their defaults.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "independent choices")]
@@ -26,21 +26,22 @@ pub(super) struct Shape {
     pub(super) has_databases: bool,
     /// Whether clients create and drop search indexes just before each fault.
     pub(super) has_search: bool,
-    /// Whether engines start on standby.
+    /// Whether engines start in the state `Standby` instead of `Normal`.
     pub(super) starts_on_standby: bool,
-    /// Whether the faults begin while the ring is created.
+    /// Whether the faults begin while the ring is still being created.
     pub(super) begins_at_once: bool,
     /// Whether a replica may crash even if that leaves its token without a majority.
     pub(super) is_reckless: bool,
-    /// Whether most of the concurrent requests are simple writes such as `SET`, which followers
-    /// confirm before their stores have executed them.
+    /// Whether most of the concurrent requests are writes that cannot fail, such as `SET`.
+    /// Followers confirm those writes before their stores have executed them.
     pub(super) has_plain_writes: bool,
-    /// Whether some API calls of the operator fail, and a paused operator process resumes while its
-    /// successor already runs.
+    /// Whether the operator is unreliable: some of its API calls fail, and a paused operator
+    /// process resumes while its successor already runs.
     pub(super) has_shaky_operator: bool,
     /// `spec.recovery.waitSeconds`.
     pub(super) wait_seconds: u32,
-    /// The size limit of the engines' logs, instead of the default of 64 MiB.
+    /// The size limit of each engine's replication log, in bytes. `None` keeps the default of 64
+    /// MiB.
     pub(super) log_bytes: Option<u64>,
     /// Whether `spec.storage.backlogSize` is 0.
     pub(super) lacks_backlog: bool,
@@ -106,7 +107,7 @@ impl Shape {
         }
     }
 
-    /// The same shape with search, if that is valid.
+    /// The same ring with `has_search` set, or `None` if that combination is invalid.
     pub(super) fn with_search(&self) -> Option<Self> {
         let shape = Self {
             has_search: true,
@@ -115,18 +116,18 @@ impl Shape {
         shape.is_valid().then_some(shape)
     }
 
-    /// Whether the API accepts such a ring, and the oracles can check it.
+    /// Whether the API accepts such a ring, and the simulation's checks support it.
     pub(super) fn is_valid(&self) -> bool {
         let is_linked = self.datacenters > 1;
         (self.racks >= 3 || self.is_dc_one)
             && !(self.is_classical && (self.is_durable || self.has_databases || is_linked))
             && !(self.is_durable && (self.is_dc_one || self.is_in_memory))
             && !(self.has_search && (self.is_classical || self.has_databases || self.nodes > 1))
-            // Linked rings avoid faults that could lose the home's data, because the ring would
-            // then wait for an administrator's decision.
+            // With linked datacenters, avoid faults that could lose the home's data, because the
+            // ring would then wait for an administrator's decision.
             && !(is_linked && (self.racks != 3 || self.is_reckless || self.begins_at_once))
-            // Linked rings need a larger log: a full copy never catches up with a log that
-            // overflows within a second.
+            // Linked datacenters need a larger replication log, because a node that makes a full
+            // copy never catches up if the log overflows within a second.
             && !(is_linked && self.log_bytes.is_some_and(|it| it < 40_000))
     }
 
@@ -164,7 +165,8 @@ impl Shape {
         });
     }
 
-    /// The valid shapes that result from resetting one field to its default.
+    /// The simpler variants of this ring: each has one field reset to its default. Invalid variants
+    /// are left out.
     pub(super) fn plainer(&self) -> Vec<Self> {
         let [own, plain] = [self, &Self::default()].map(|it| serde_json::json!(it));
         let fields = plain.as_object().into_iter().flatten();

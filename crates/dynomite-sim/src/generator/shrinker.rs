@@ -15,8 +15,8 @@ pub fn shrink(schedule: &Schedule, kind: &str, without: Without) -> Schedule {
 
 fn shrink_by(schedule: &Schedule, mut fails: impl FnMut(&Schedule) -> bool) -> Schedule {
     let (mut best, mut runs) = (schedule.clone(), 0..RUNS);
-    // After a successful shrink, the list of candidates changes, so the same index is tried again.
-    // Lower indexes are retried when `place` wraps around.
+    // After a successful shrink, try the same index again, because the list of candidates has
+    // changed. Lower indexes are retried when `place` wraps around.
     let (mut place, mut misses) = (0, 0);
     loop {
         let mut all = candidates(&best);

@@ -27,12 +27,14 @@ impl Checker {
         })
     }
 
-    /// Adds the operations on registers and counters as one history.
+    /// Adds the ring's operations on registers (keys `r…`) and counters (keys `c…`) to the
+    /// checker's input, as one history.
     pub fn add(&mut self, seed: u64, ring: &Ring) {
         for operation in ring.histories().iter().flatten() {
             let (command, key) = (operation.word(0).to_lowercase(), operation.word(1));
             let is_known = operation.is_acknowledged();
-            // A read without a result does not constrain the history.
+            // Skip the other keys. Also skip reads without a result, because they do not constrain
+            // the history.
             if !key.starts_with(['r', 'c']) || (command == "get" && !is_known) {
                 continue;
             }

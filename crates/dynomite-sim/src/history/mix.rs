@@ -7,8 +7,8 @@ use dynomite_protocol::database::Database;
 use crate::key_name::join;
 use crate::ring::Ring;
 
-/// A key with this many writes of unknown outcome gets no more writes, because each such write
-/// doubles the work of the linearizability checker.
+/// Limit on the writes with an unknown outcome for one key. Further writes go to a new key, because
+/// each such write doubles the work of the linearizability checker.
 const MAX_UNKNOWN: usize = 5;
 
 type SeriesName = (Database, String);
@@ -32,8 +32,8 @@ pub struct Mix {
 }
 
 impl Mix {
-    /// A mix with several sets of keys, so that any range that moves in a rescale contains some of
-    /// the keys.
+    /// A request generator that uses several sets of keys, so that any hash range that moves in a
+    /// rescale contains some of the keys.
     pub fn wide() -> Self {
         Self {
             is_wide: true,
@@ -41,8 +41,8 @@ impl Mix {
         }
     }
 
-    /// A mix with long runs of writes that cannot fail, such as `SET`. Followers confirm those on
-    /// receipt, before their stores execute them.
+    /// A request generator that sends long runs of writes that cannot fail, such as `SET`.
+    /// Followers confirm those writes as they arrive, before their stores execute them.
     pub fn infallible() -> Self {
         Self {
             is_infallible: true,
@@ -50,13 +50,14 @@ impl Mix {
         }
     }
 
-    /// Forgets the keys, because the next history uses new keys.
+    /// Forgets the keys used so far. Call this when a new history begins for the linearizability
+    /// check, because that history uses new keys.
     pub(crate) fn forget_keys(&mut self) {
         self.series.clear();
     }
 
-    /// The next request. The caller must send it before asking for another, because the request is
-    /// tracked by the index of the ring's next operation.
+    /// Returns the next random request. The caller must send it before asking for another, because
+    /// this assumes that the request becomes the next entry of `ring.operations`.
     pub fn request(&mut self, ring: &mut Ring) -> String {
         let unique = ring.operations.len();
         let set = if self.is_wide {
@@ -115,7 +116,8 @@ impl Mix {
         key(name, last.saturating_sub(back))
     }
 
-    /// A read of every counter and register, so that a lost write shows in the history.
+    /// A `GET` for every counter and register used so far, so that the linearizability check
+    /// notices a lost write.
     pub fn last_reads(&self) -> impl Iterator<Item = String> {
         self.series.iter().flat_map(|(name, series)| {
             (0..=series.number).map(move |number| format!("GET {}", key(name, number)))

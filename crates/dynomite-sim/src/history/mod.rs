@@ -1,5 +1,6 @@
-//! Concurrent requests for shared keys, and the checks of their replies at `DC_QUORUM`. A *history*
-//! is a run of requests whose replies must be consistent with each other.
+//! Generates concurrent requests for shared keys, and checks their replies at `DC_QUORUM`. A
+//! *history* is a sequence of requests whose replies must be consistent with each other. In the
+//! table, "the checker" is the external linearizability checker.
 //!
 //! | keys | commands | judged by |
 //! |---|---|---|
@@ -12,9 +13,10 @@
 //! | `own…` | `MSET`, `MGET`, `DEL`, `APPEND`, `MULTI`, from one client | `private_keys` |
 //! | `tx…` | `WATCH`, `GET`, and `SET` in a transaction | `watches` |
 //!
-//! A restore, or a recovery that discards writes, ends a history. The replies of that history are
-//! still checked, and the next history uses new keys. For `DC_ONE`, `sequences` generates the
-//! requests, and `write` decides which losses the manual allows.
+//! A restore ends a history, and so does a recovery that discards writes. The replies of that
+//! history are still checked, and the next history uses new keys. For `DC_ONE`, the module
+//! `sequences` generates the requests, and the module `write` decides which losses the manual
+//! allows.
 
 mod checker;
 mod mix;
@@ -43,7 +45,8 @@ pub fn check(holds: bool, fault: impl FnOnce() -> String) -> Result<(), String> 
     if holds { Ok(()) } else { Err(fault()) }
 }
 
-/// The part of a key's name that differs from history to history.
+/// A part of key names that is unique to the current history of requests, so that the requests
+/// after a restore use new keys.
 fn key_part(ring: &Ring) -> String {
     match ring.history() {
         0 => String::new(),
@@ -51,7 +54,8 @@ fn key_part(ring: &Ring) -> String {
     }
 }
 
-/// Checks the replies, and the data of a ring that has settled.
+/// Checks the replies to all requests, and the final data in the stores. Call this when the ring
+/// has settled.
 pub fn judge(ring: &Ring) -> Result<(), String> {
     judge_operations(ring, |_| true)
 }
@@ -65,8 +69,8 @@ pub fn judge_writes(ring: &Ring) -> Result<(), String> {
 fn judge_operations(ring: &Ring, counts: fn(&&Operation) -> bool) -> Result<(), String> {
     let histories = ring.histories();
     for (number, history) in histories.iter().enumerate() {
-        // The stores have the final data of the last history only, so earlier histories are checked
-        // by their replies alone.
+        // Compare only the last history with the stores, because a restore or a lossy recovery has
+        // ended each earlier history. Check the earlier histories by their replies alone.
         let has_end = number + 1 == histories.len();
         let mut by_key: BTreeMap<&str, Vec<&Operation>> = BTreeMap::new();
         for operation in history.iter().filter(counts) {
@@ -90,8 +94,9 @@ fn judge_operations(ring: &Ring, counts: fn(&&Operation) -> bool) -> Result<(), 
     Ok(())
 }
 
-/// Checks the losses at `DC_ONE`. Each lost write needs a cause that the manual allows, and some
-/// engine must have a record of a loss that is newer than that cause.
+/// Checks the writes that were lost at `DC_ONE`. Each lost write needs a cause that the manual
+/// allows. Where the manual promises a report, some engine must also have reported a loss after
+/// that cause.
 pub fn judge_dc_one(ring: &Ring) -> Result<(), String> {
     let records = ring.nodes.iter().filter_map(|it| it.facts().losses);
     let records: Vec<_> = records.flatten().collect();

@@ -1,7 +1,8 @@
-//! Pipelines for keys that only one client uses, so that every reply is known in advance.
+//! Sends and checks pipelines for keys that only one client uses, so that every reply is known in
+//! advance.
 //!
-//! They test what racing requests cannot: the order within a pipeline, commands with keys of
-//! several tokens, transactions, and that deleted keys do not reappear.
+//! The pipelines test what concurrent requests cannot: the order within a pipeline, commands with
+//! keys of several tokens, transactions, and that deleted keys do not reappear.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +42,8 @@ pub fn send_pipeline(ring: &mut Ring, client: usize) {
     );
 }
 
-/// The keys as a single store would have them. A deleted key has the empty value.
+/// A model of the values that the keys would have in a single Redis server. A deleted key has the
+/// empty value.
 #[derive(Default)]
 struct Model<'a> {
     values: BTreeMap<&'a str, String>,
@@ -79,8 +81,8 @@ impl<'a> Model<'a> {
     }
 }
 
-/// Checks the replies of a history against the model. If `end` is set, its stores must also have
-/// the model's final values.
+/// Checks that each reply in `history` is the reply that a single Redis server would give. If `end`
+/// is set, the stores of that ring must also have that server's final values.
 pub(super) fn judge(history: &[Operation], end: Option<&Ring>) -> Result<(), String> {
     let mut model = Model::default();
     for (index, request) in history.iter().enumerate() {

@@ -1,8 +1,9 @@
-//! *Sequences*: lists and streams to which the clients of several racks append at `DC_ONE`.
+//! Generates and checks appends to *sequences*: lists and streams to which the clients of several
+//! racks append at `DC_ONE`.
 //!
-//! Most keys are written on only one side of a partition, so the merge after the partition must
-//! keep all their elements. A stream's ids come from the clock, so a request that both sides
-//! execute gets two different ids.
+//! Most keys are written on only one side of a partition. When the data of both sides is merged
+//! afterwards, those keys must keep all their elements. A stream's ids come from the clock, so a
+//! request that both sides execute gets two different ids.
 
 use std::collections::BTreeSet;
 
@@ -34,8 +35,8 @@ impl Sequences {
         let (unique, is_split) = (ring.operations.len(), ring.is_partitioned());
         let any = *ring.random.pick(endpoints)?;
         let place = &mut self.open[ring.random.choose(&[0, 1, 2])];
-        // Stop using a key when a partition ends. A write through the other side could arrive
-        // before the merge, and cause a conflict.
+        // Stop using a key when a partition ends. Otherwise a write through the other side could
+        // arrive before the data of both sides is merged, and cause a conflict.
         place.take_if(|it| it.length >= LONGEST || it.has_met_partition && !is_split);
         let sequence = place.get_or_insert_with(|| Sequence {
             key: ring.numbered_key(SEQUENCE_PREFIX, unique),

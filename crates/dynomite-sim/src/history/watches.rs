@@ -1,4 +1,5 @@
-//! Clients that `WATCH` a key, read it, wait for a while, and then set it in a transaction.
+//! Simulates clients that `WATCH` a key, read it, wait for a while, and then set it in a
+//! transaction. Checks the outcomes.
 //!
 //! No two transactions may succeed after reading the same value. Without faults, `EXEC` may return
 //! nil only if another transaction has set the key, or if the `WATCH` is older than a second.
@@ -12,8 +13,8 @@ use super::{check, key_part};
 use crate::ring::{Operation, Reply, Ring};
 use crate::time::ms;
 
-/// A `WATCH` younger than this must survive planned operations. See "Transactions" in
-/// `docs/reference/commands.md`.
+/// A `WATCH` younger than this must survive planned operations, such as a rolling restart. See
+/// "Transactions" in `docs/reference/commands.md`.
 const MAX_WATCH_AGE: Duration = Duration::from_secs(1);
 /// The number of clients. The first two share a key, and each other client has its own key.
 const CLIENTS: usize = 6;
@@ -33,9 +34,10 @@ pub(crate) struct Watches {
     open: [Option<Transaction>; CLIENTS],
     /// The connections to each node on which no transaction is open.
     idle: BTreeMap<usize, Vec<usize>>,
-    /// The indexes of all `EXEC` operations for the shared key.
+    /// The indexes in `ring.operations` of all `EXEC` requests for the key that two clients share.
     rivals: Vec<usize>,
-    /// Each key with the values that a successful transaction has replaced.
+    /// The pairs of key and value that successful transactions have read and replaced. At quorum,
+    /// no pair may occur twice.
     replaced: BTreeSet<(String, Option<String>)>,
 }
 
@@ -50,7 +52,8 @@ impl Watches {
         }
     }
 
-    /// Takes the next step of each client. New transactions go to the `endpoints`.
+    /// Advances each client's transaction by one step, and checks its outcome. New transactions go
+    /// to a node among `endpoints`.
     pub(crate) fn advance(
         &mut self,
         ring: &mut Ring,

@@ -1,4 +1,4 @@
-//! An acknowledged write, and the events by which the manual allows its loss at `DC_ONE`.
+//! Decides whether the manual allows the loss of a write that was acknowledged at `DC_ONE`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -6,23 +6,23 @@ use std::time::Duration;
 use crate::ring::{NodeFailure, Operation, Ring};
 use crate::store::{Keys, Value};
 
-/// The replicas on one side of a partition discard their data for a full copy one after another,
-/// all within this time.
+/// After a partition, the replicas of one side may discard their data one after another, to make a
+/// full copy. Discards within this time count as one event.
 const DISCARD_WINDOW: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Write {
     pub(crate) key: String,
     pub(crate) sent: Duration,
-    /// For an append: the elements of its key in the store that replied, just after the append. The
-    /// last element is the appended element.
+    /// For an append, all elements of the list or stream just after that append, in the store that
+    /// replied. The last element is the appended element.
     told: Vec<String>,
 }
 
 /// A reason for which the manual allows a write to be lost.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Excuse {
-    /// The manual promises a record of the loss, and that record must be newer than `since`.
+    /// The ring must report the loss, and the report must be newer than `since`.
     Recorded {
         since: Duration,
         is_conflict: bool,
@@ -37,7 +37,7 @@ impl Excuse {
     }
 }
 
-/// An element without the id that a stream has given it.
+/// An element of a list or stream, without the `id=` prefix of a stream entry.
 pub(super) fn content(element: &str) -> &str {
     element.rsplit('=').next().unwrap_or(element)
 }
@@ -47,7 +47,8 @@ fn last_word(operation: &Operation) -> &str {
 }
 
 impl Write {
-    /// The request must be an append, or the only write of its key.
+    /// Creates the write for an acknowledged request. The request must be an append, or the only
+    /// write of its key.
     pub(crate) fn of(ring: &Ring, operation: &Operation) -> Self {
         let (key, own) = (operation.word(1), last_word(operation));
         let appends = ring.evidence.appends(key).iter();
@@ -83,8 +84,9 @@ impl Write {
         item.is_some_and(|it| self.has_result_in(&it.value.elements()))
     }
 
-    /// Earlier elements are compared without their stream ids. Each such id is the result of
-    /// another write, whose client may have got its reply from the other side of a partition.
+    /// Whether `elements` has this write at its acknowledged position and with its acknowledged id.
+    /// Earlier elements are compared without their stream ids, because their clients may have got
+    /// other ids from the other side of a partition.
     fn has_result_in(&self, elements: &[&str]) -> bool {
         let Some((own, earlier)) = self.told.split_last() else {
             return true;
@@ -103,27 +105,27 @@ impl Write {
         })
     }
 
-    /// The reasons for which a ring with leaders may end with `keys`, although they do not contain
-    /// the write.
+    /// The reasons why the manual allows a ring with leaders to lose this write. `keys` is the
+    /// final data, which lacks the write.
     pub(crate) fn excuses(&self, ring: &Ring, keys: &Keys) -> Vec<Excuse> {
         let (since, is_conflict) = (self.sent, true);
         let has_effect = self.has_effect_in(keys);
         let has_conflict = self.has_conflict(ring) || self.has_missed_append(ring, keys);
-        // Both sides of a partition have executed the request. It is not lost, but has another
-        // position or id than its client was told.
+        // This needs no report of a loss. Both sides of a partition have executed the request, so
+        // the element exists, but at another position or with another id than its client was told.
         if has_effect && (has_conflict || self.is_displaced(ring, keys)) {
             return vec![Excuse::Silent];
         }
         let has_conflict = has_conflict || self.has_id_below_replaced(keys);
         let conflict = has_conflict.then_some(Excuse::Recorded { since, is_conflict });
         let failure = self.last_failure(ring).map(|it| {
-            // No record is needed if the failed replica has never had a majority since its ring was
-            // created. See "Risk" in `docs/runbooks/lost-writes.md`.
+            // The ring need not report the loss if the failed replica has never had a majority
+            // since its ring was created. See "Risk" in `docs/runbooks/lost-writes.md`.
             if it.was_always_alone {
                 Excuse::Silent
             } else {
-                // If several replicas discard the write one after another, a single record from the
-                // first discard is enough.
+                // Date the loss by the earliest recent failure. If several replicas discard the
+                // write one after another, a single report from the first discard is enough.
                 let mut all = self
                     .failures(ring)
                     .filter(|first| it.at < first.at + DISCARD_WINDOW);
@@ -134,8 +136,9 @@ impl Write {
     }
 
     /// Whether the final data has an earlier append that this write's side of the partition has
-    /// never executed. That is a conflict too, but `has_conflict` can miss it: the other side's
-    /// store may have been down at the time of this write, so that only a log had the append.
+    /// never executed. That is a conflict too, but `has_conflict` can miss it. The other side's
+    /// store may have been down at the time of this write, so that the append was only in a
+    /// replication log.
     fn has_missed_append(&self, ring: &Ring, keys: &Keys) -> bool {
         let found = keys.get(&self.key).map(|it| it.value.elements());
         let (found, own_side) = (found.unwrap_or_default(), self.own_side(ring));
@@ -145,8 +148,9 @@ impl Write {
         elements.any(|it| found.contains(&it) && !own_side.contains(content(it)))
     }
 
-    /// Whether both sides have executed an earlier append to the stream, and the id that survived
-    /// is not below this write's id. The stream cannot then accept this write.
+    /// Whether the stream cannot accept this write any more, because stream ids must increase. That
+    /// happens if both sides of a partition have executed an earlier append, and its surviving id
+    /// is not below this write's id.
     fn has_id_below_replaced(&self, keys: &Keys) -> bool {
         let id = |element: &str| {
             let (time, number) = element.split_once('=')?.0.split_once('-')?;
@@ -183,8 +187,8 @@ impl Write {
         })
     }
 
-    /// The appends on this write's side of a partition: those that any store had while it also had
-    /// this write with its acknowledged result.
+    /// The elements that were appended on this write's side of a partition. An element counts if
+    /// some store had it together with this write, as this write was acknowledged.
     fn own_side<'r>(&self, ring: &'r Ring) -> BTreeSet<&'r str> {
         let results = ring.evidence.appends(&self.key).iter().map(|it| &it.result);
         let results = results.filter(|it| self.is_kept_by(it));
@@ -200,14 +204,14 @@ impl Write {
         format!("an acknowledged write is lost {why}: {self:?}, and a store has {found:?}")
     }
 
-    /// The failures of replicas that had the write.
+    /// The failures of replicas that had this write when they failed.
     pub(crate) fn failures<'r>(&self, ring: &'r Ring) -> impl Iterator<Item = &'r NodeFailure> {
         let failures = ring.evidence.failures().iter();
         failures.filter(|it| it.explains_since <= self.sent && self.is_in(&it.keys))
     }
 
-    /// The failure of the last replica that had the write. See "One node, volume or zone fails" in
-    /// `docs/reference/consistency.md`.
+    /// The failure that destroyed the last copy of this write, if there was such a failure. See
+    /// "One node, volume or zone fails" in `docs/reference/consistency.md`.
     pub(crate) fn last_failure<'r>(&self, ring: &'r Ring) -> Option<&'r NodeFailure> {
         let is_last = |failure: &&NodeFailure| !failure.survivors.iter().any(|it| self.is_in(it));
         self.failures(ring).find(is_last)

@@ -2,15 +2,15 @@
 //! data.
 //!
 //! A write is *owed* if the ring must keep it. A write that a quorum has acknowledged is owed at
-//! once. A failure may lose a write at `DC_ONE`, so such a write is owed only when all serving
-//! replicas have it, or at once in a scenario without failures. The same delay applies to a quorum
-//! write of a classical ring whose replicas may miss writes. Until a write is owed, `tentative`
-//! checks it.
+//! once. A write at `DC_ONE` is owed only when all serving replicas have it, because a failure may
+//! lose it before that. In a scenario without failures, it is owed at once. A quorum write of a
+//! classical (leaderless) ring is also owed only when all serving replicas have it, if the replicas
+//! may miss writes. Until a write is owed, the module `tentative` checks it.
 //!
 //! A write stops being owed when an administrator accepts its loss, when the only rack loses its
 //! store, or when all replicas of the token are lost (see "After all replicas were down" in
-//! `docs/reference/recovery.md`). The status must then have a record of the loss. If all replicas
-//! shut down cleanly, or the ring is durable, nothing may be lost.
+//! `docs/reference/recovery.md`). The status must then report the loss. Nothing may be lost if all
+//! replicas shut down cleanly, or if the ring is durable (syncs every write to disk).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -32,13 +32,13 @@ pub(crate) const MAX_REPLICATION_LATENCY_MS: u64 = 400;
 /// How stale a read may be where reads are not linearizable, in milliseconds. A follower that lags
 /// by a second redirects its reads to another rack.
 const MAX_STALE_READ_AGE_MS: u64 = 3000;
-/// After a single lost packet, a coordinator may switch away from an unresponsive replica within
-/// this many milliseconds.
+/// How soon a single lost packet can make a node reroute a request to another replica, in
+/// milliseconds.
 const REROUTE_THRESHOLD_MS: u64 = 200;
 /// Once a sidecar has learned a peer's new address, its engine connects there within this many
 /// milliseconds.
 const NEW_ADDRESS_DELAY_MS: u64 = 2000;
-/// The interval at which the stores of serving nodes are checked for the owed writes, in
+/// How often to check that the stores of serving nodes have all writes that the ring must keep, in
 /// milliseconds.
 const CHECK_INTERVAL_MS: u64 = 2000;
 
@@ -52,29 +52,30 @@ pub(crate) struct Promise {
 #[derive(Clone)]
 struct Owed {
     write: Write,
-    /// The time at which the write became owed, in milliseconds.
+    /// The time since which the ring must keep the write, in milliseconds.
     at: u64,
 }
 
-/// The oracle's list of all acknowledged writes: those that the ring must keep (`owed`), and those
-/// that it may still lose (`tentative`).
+/// All acknowledged writes of a run: those that the ring must keep (`owed`), and those that it may
+/// still lose (`tentative`).
 #[derive(Clone, Default)]
 pub(crate) struct Ledger {
     owed: BTreeMap<Token, Vec<Owed>>,
     pub(super) tentative: Vec<Tentative>,
     pub(super) records: Records,
     undone: BTreeSet<String>,
-    /// The epoch of the ownership map by which the owed writes are grouped into tokens.
+    /// The version of the map from keys to tokens that was used to group `owed` by token.
     map_changed_at: u64,
     /// The nodes that answered reads at the last step.
     readers: BTreeSet<usize>,
-    /// The number of writes that were owed until their loss was accepted.
+    /// The number of writes that the ring had to keep at first, but that the checks later allowed
+    /// it to lose.
     pub(crate) given_up: usize,
 }
 
 impl Ledger {
-    /// Describes the writes that were owed by the time `until`, and are missing in a node's store.
-    /// `None` if no write is missing.
+    /// Describes the writes that a node's store is missing, among those that the ring has had to
+    /// keep since the time `until` or earlier. `None` if no write is missing.
     pub(crate) fn lack(&self, node: &Node, until: u64) -> Option<String> {
         let owed = self.owed.get(&node.token()?)?.iter();
         let mut missing = owed.filter(|it| it.at <= until && !it.write.is_in(node.keys()));
@@ -90,7 +91,8 @@ impl Ledger {
         self.owed.entry(token).or_default().push(Owed { write, at });
     }
 
-    /// The number of writes that have not reached all replicas yet.
+    /// The number of acknowledged writes that the ring may still lose, for example because they
+    /// have not reached all replicas yet.
     pub(crate) fn unspread(&self) -> usize {
         self.tentative.len()
     }
@@ -112,7 +114,7 @@ impl Ledger {
         }
     }
 
-    /// A copy of the ledger without the writes after `time`.
+    /// A copy of this list of acknowledged writes, without the writes after `time`.
     pub(crate) fn until(&self, time: u64) -> Self {
         let mut earlier = self.clone();
         for owed in earlier.owed.values_mut() {
@@ -122,7 +124,7 @@ impl Ledger {
         earlier
     }
 
-    /// Removes the writes that a restore has undone, so that they are not owed any more.
+    /// Removes the writes that a restore has undone, because the ring need not keep them.
     pub(super) fn undo<'a>(&mut self, keys: impl Iterator<Item = &'a String>) {
         self.undone.extend(keys.cloned());
         for owed in self.owed.values_mut() {
@@ -137,8 +139,8 @@ impl Ledger {
         self.undone.contains(key)
     }
 
-    /// Allows the loss of the writes to these keys. The caller must check that the loss was
-    /// recorded.
+    /// Allows the loss of the writes to these keys. The caller must check that the ring has
+    /// reported the loss.
     pub(crate) fn excuse(&mut self, keys: &BTreeSet<&str>) {
         for owed in self.owed.values_mut() {
             self.given_up += owed
@@ -149,14 +151,14 @@ impl Ledger {
             .retain(|it| !keys.contains(it.write.key.as_str()));
     }
 
-    /// Treats a node's data as the token's true data: the writes that are missing there stop being
-    /// owed.
+    /// Treats a node's data as the token's true data: allows the loss of every write that this node
+    /// is missing.
     fn give_up(&mut self, token: Token, node: &Node) {
         self.give_up_where(token, |it| !it.is_in(node.keys()));
     }
 
-    /// Allows the loss of a classical ring's quorum writes that have not reached all replicas, if
-    /// `is_gone` is true for them.
+    /// Allows the loss of each write for which `is_gone` is true, if it is a leaderless ring's
+    /// quorum write that has not reached all replicas.
     fn give_up_unspread(&mut self, is_gone: impl Fn(&Write) -> bool) {
         for it in &mut self.tentative {
             if it.standing == Standing::Majority && is_gone(&it.write) {
@@ -224,9 +226,9 @@ impl World {
         }
     }
 
-    /// Allows the loss of the writes that no store has, in a ring without volumes. Racks that
-    /// cannot start are dropped from the quorum there. The ring then continues without the writes
-    /// that only those racks had, and records the loss.
+    /// In a ring without volumes, allows the loss of the writes that no store has. Such a ring
+    /// drops racks that cannot start from its quorum. It then continues without the writes that
+    /// only those racks had, and reports the loss.
     pub(super) fn excuse_what_no_store_has(&mut self) {
         if self.config.persistent {
             return;
@@ -245,9 +247,9 @@ impl World {
         }
     }
 
-    /// Handles takeovers, in which a ring continues without the writes that only missing or
-    /// restarted replicas had. Their loss is allowed, but must be recorded. See "Two replicas that
-    /// fail together" in `docs/reference/consistency.md`.
+    /// Allows the losses that takeovers have caused. In a takeover, a ring continues without the
+    /// writes that only missing or restarted replicas had. The ring must report such a loss. See
+    /// "Two replicas that fail together" in `docs/reference/consistency.md`.
     pub(crate) fn follow_takeovers(&mut self) {
         let mut takeovers = self.ring.evidence.take_takeovers();
         takeovers.retain(|_| !self.config.durable && !self.config.in_order);
@@ -256,8 +258,8 @@ impl World {
             let is_gone =
                 |write: &Write| ![keys].into_iter().chain(helpers).any(|it| write.is_in(it));
             self.oracle.ledger.give_up_where(it.token, is_gone);
-            // A tentative write may be lost too, if one replica that had it has restarted, and the
-            // other replicas that have it are missing.
+            // Also allow the loss of a write that had not reached all replicas, if one replica that
+            // had it has restarted, and the other replicas that have it are missing.
             for tentative in &mut self.oracle.ledger.tentative {
                 let write = &tentative.write;
                 tentative.is_taken_over |= self.ring.group_of(&write.key) == Some(it.token)
@@ -266,8 +268,8 @@ impl World {
             }
         }
         if !takeovers.is_empty() {
-            // Start the new history one step earlier, because the replies of this step may already
-            // come from the new leader.
+            // Start a new history for the linearizability check. Date it one step earlier, because
+            // the replies of this step may already come from the new leader.
             self.begin_history();
             self.ring.date_history_back(ms(STEP_MS));
         }
@@ -291,10 +293,11 @@ impl World {
         key.filter(|it| it.starts_with('w'))
     }
 
-    /// Fails the run if a read has returned nil for a key whose write is owed.
+    /// Handles a read that has returned nil for `key`. Fails the run if the ring must keep the
+    /// write of that key.
     pub(crate) fn check_missed_read(&mut self, node: usize, token: Token, key: &str) {
-        // First update the ledger, because a store with missing writes may have been accepted in
-        // this very step.
+        // First update the list of writes that the ring must keep, because a store with missing
+        // writes may have been allowed to serve in this very step.
         self.own().for_each(|it| self.check_acceptance(it));
         let mut owed = self.oracle.ledger.owed.get(&token).into_iter().flatten();
         if let Some(Owed { at, .. }) = owed.find(|it| it.write.key == key) {
@@ -318,8 +321,9 @@ impl World {
     }
 
     /// Allows the loss of writes whose replicas have all crashed while the ring switches to the
-    /// classical mode. No election follows there that would report a takeover. See "Switching
-    /// between the modes" in `docs/reference/consistency.md`.
+    /// classical (leaderless) mode. This needs its own rule, because the usual rule applies only
+    /// when a new leader is elected. See "Switching between the modes" in
+    /// `docs/reference/consistency.md`.
     fn follow_crashes_at_switch(&mut self) {
         let is_switching = self.config.classical && self.oracle.switched_until > self.ring.now;
         if is_switching && self.now.is_multiple_of(CHECK_INTERVAL_MS) {
@@ -340,8 +344,8 @@ impl World {
         (self.oracle.misaddressed_at).is_some_and(|it| sent < it + ms(NEW_ADDRESS_DELAY_MS))
     }
 
-    /// Whether a node of a classical ring serves while another node still has its old address. That
-    /// has the same effect as a partition between the two.
+    /// Whether a node of a classical (leaderless) ring serves while another node still has its old
+    /// address. That has the same effect as a partition between the two nodes.
     fn has_stale_address(&self) -> bool {
         let is_unknown_to = |node: &Node, other: &Node| {
             let mut peers = other.disk.desired.iter().flat_map(|it| &it.peers);
@@ -352,13 +356,15 @@ impl World {
         self.config.classical && serving().any(|node| serving().any(|it| is_unknown_to(node, it)))
     }
 
-    /// Checks a store that was accepted without a proof. Only an administrator, a recovery, or the
-    /// rule for a single rack may accept a store. The writes that are missing in that store stop
-    /// being owed.
+    /// Checks a node that has been allowed to serve its own data, although that data may be
+    /// incomplete. That needs an administrator's permission, a recovery after all replicas were
+    /// down, or a ring with a single rack. The ring may then lose the writes that this node is
+    /// missing.
     fn check_acceptance(&mut self, index: usize) {
         let node = &self.ring.nodes[index];
-        // Read the proof from the disk. A sidecar that is stopping reports no proof, and it may
-        // begin to stop in the same step as the acceptance.
+        // Read the proof from the disk, and not from the sidecar's report. A sidecar that is
+        // stopping reports no proof, and it may begin to stop in the same step in which it has
+        // accepted its data.
         let proof = node.disk.record.proof.as_ref().filter(|it| {
             it.kind == ProofKind::AcceptedLocal
                 && Some(it.run_id.as_str()) == node.incarnation(ProcessName::Store)
@@ -375,19 +381,21 @@ impl World {
             .accepted
             .insert((run_id.to_owned(), Some(proof.since)))
             || self.config.follows
-            // The nodes of a new token in a rescale start by accepting their empty stores, and have
-            // no keys to lose.
+            // Skip the nodes of a token that a rescale is adding. They start by accepting their
+            // empty stores, and have no keys to lose.
             || !self.ring.owns_keys(desired.node.token)
         {
             return;
         }
-        // A single rack may accept its own files, provided that they have all owed writes.
+        // A single rack may serve its own files, provided that they have all writes that the ring
+        // must keep.
         let (name, token) = (&node.name, desired.node.token);
         let alone = desired.peers.iter().all(|peer| peer.token != token);
         let lack = self.oracle.ledger.lack(node, self.now);
-        // An administrator's permission to accept a store is valid only once.
+        // Use up the administrator's permission to serve this data, because it is valid only once.
         let permitted = self.oracle.permitted.remove(&node.uid);
-        // The operator accepts a store when no node of the token has a proof.
+        // This is a recovery if no other replica of the token has a proof. The operator may then
+        // let this node serve its data.
         let has_peer =
             |other: &Node| other.name != *name && other.token() == Some(token) && other.is_proven();
         let recovers = (!alone || self.config.racks > 1) && !self.nodes().any(has_peer);
@@ -414,7 +422,8 @@ impl World {
         self.oracle.ledger.give_up_unspread(is_gone);
         for it in &mut self.oracle.ledger.tentative {
             let is_own = ring.group_of(&it.write.key) == Some(token);
-            // A clean shutdown loses nothing, unless the replicas had diverged.
+            // Allow the loss only if it has a cause, because a clean shutdown loses nothing unless
+            // the replicas had diverged.
             let has_cause = it.may_be_missed || it.write.failures(ring).next().is_some();
             it.is_taken_over |= recovers && is_own && has_cause && !it.write.is_in(node.keys());
         }
@@ -423,14 +432,14 @@ impl World {
         }
     }
 
-    /// Checks that a classical node that answers reads has all owed writes, because a classical
-    /// engine reads from any store that it reaches. With leaders, an engine knows when its store
-    /// lags, so its replies are checked instead.
+    /// In a classical (leaderless) ring, checks that a node that answers reads has all writes that
+    /// the ring must keep. A classical engine reads from any store that it reaches. With leaders,
+    /// an engine knows when its store lags, so its replies are checked instead.
     fn check_reader(&mut self, index: usize) {
         let (node, ledger) = (&self.ring.nodes[index], &mut self.oracle.ledger);
-        // Two kinds of node may be missing writes. A node that was cut off misses them until it
-        // warms up again; see `check_in_sync`. So does a node that has restarted with its own data;
-        // see "In a classical ring" in `docs/reference/restarts.md`.
+        // Skip the nodes that are allowed to be missing writes. A node that was cut off misses
+        // writes until it warms up again; see `check_in_sync`. So does a node that has restarted
+        // with its own data; see "In a classical ring" in `docs/reference/restarts.md`.
         if !node.reads() || self.config.misses_writes || node.disk.record.rejoined.is_some() {
             ledger.readers.remove(&index);
             return;
@@ -446,8 +455,8 @@ impl World {
         }
     }
 
-    /// Checks that the replicas of each token have the same writes, including all owed writes. Call
-    /// it when the world has settled.
+    /// Checks that the replicas of each token have the same writes, including all writes that the
+    /// ring must keep. Call this when the cluster has settled.
     pub(crate) fn check_in_sync(&self) -> Result<(), String> {
         let once = Value::Text("1".to_owned());
         for node in self.nodes() {
@@ -473,10 +482,12 @@ impl World {
         })
     }
 
-    /// Checks that the racing requests were linearizable. Call it when the world has settled.
+    /// Checks that the concurrent requests for shared keys were linearizable. Call this when the
+    /// cluster has settled.
     pub(crate) fn check_history(&mut self, seed: u64) -> Result<(), String> {
         let races = self.application.races.take();
-        // With local writes, `Regions` checks the keys instead.
+        // Skip this check if datacenters acknowledge writes locally, because `Regions` then checks
+        // the keys.
         if self.application.regions.is_some() {
             return Ok(());
         }

@@ -1,9 +1,10 @@
-//! The *oracles*: the invariants that are checked after every step. They use the true state of the
-//! world, and not what any component believes.
+//! Checks the invariants of a ring after every step of the simulation. These checks are called
+//! *oracles*. They use the true state of the simulation, and not what any component believes.
 //!
-//! This file checks nodes, plans and desired documents. `data` and `tentative` check acknowledged
-//! writes, and `records` tracks the losses that the status reports. `status` checks what the
-//! operator publishes, `rescale` checks a rescale, and `restore` checks backups and restores.
+//! This file checks nodes, the operator's plans, and the configurations that the operator sends to
+//! nodes. `data` and `tentative` check acknowledged writes, and `records` tracks the losses that
+//! the status reports. `status` checks what the operator publishes, `rescale` checks a rescale, and
+//! `restore` checks backups and restores.
 
 mod data;
 mod records;
@@ -29,7 +30,8 @@ pub(crate) use self::status::untold_wait;
 use crate::ring::{Freeze, Node};
 use crate::world::World;
 
-/// The history that the invariants need, and the first violation.
+/// What the invariant checks remember from earlier steps, and the first violation that they have
+/// found.
 #[derive(Default)]
 pub(crate) struct Oracle {
     pub violation: Option<String>,
@@ -37,30 +39,34 @@ pub(crate) struct Oracle {
     restores: restore::Restores,
     pub experience: Experience,
     tokens: BTreeMap<String, Token>,
-    /// For each node, the newest desired document: the resource's generation, the pod's UID, and
-    /// the document's own generation.
+    /// For each node, the version of the newest configuration that it has accepted: the
+    /// DynomiteCluster's generation, the pod's UID, and the configuration's own generation.
     generations: BTreeMap<String, (i64, String, u64)>,
     settings: BTreeMap<i64, SettingsByName>,
-    /// Nodes that the operator took out while they were ready, and that have not come back.
+    /// The nodes that the operator took out of service while they were ready, and that are not
+    /// ready again yet.
     taken: BTreeSet<String>,
     /// The tokens that have had enough ready replicas at some time.
     served: BTreeSet<Token>,
-    /// Stores that were accepted without a proof, and when. Each acceptance is checked once.
+    /// The run id of each store whose unproven data was allowed to serve, and the time of that
+    /// decision. This ensures that each decision is checked only once.
     accepted: BTreeSet<(String, Option<Timestamp>)>,
-    /// Nodes that were told to serve.
+    /// The nodes that the operator has told to serve clients.
     with_serve_order: BTreeSet<String>,
-    /// The pods whose data an administrator has accepted, by UID.
+    /// The UIDs of the pods that an administrator has allowed to serve their own unproven data.
     pub permitted: BTreeSet<String>,
     /// The largest `nodesPerRack` that the spec has had since the last rescale ended.
     pub largest_size: u32,
-    /// When the ring settled after its last switch between leaders and the classical mode.
+    /// The time at which the ring settled after its last switch between leaders and the classical
+    /// (leaderless) mode.
     pub switched_until: Duration,
-    /// The keys of racing requests that were in flight at such a switch. In a classical ring, the
-    /// replicas may end with different values for these keys.
+    /// The shared keys that had requests in flight when the ring switched its mode. Without
+    /// leaders, the replicas may end with different values for these keys.
     pub raced_keys: BTreeSet<String>,
-    /// The last time at which a classical node did not know the address of a node that served.
+    /// The last time at which a node of a leaderless ring had a stale address for a serving peer.
     pub misaddressed_at: Option<Duration>,
-    /// Whether an administrator has deleted the token record of a ring that was serving.
+    /// Whether an administrator has deleted the ConfigMap that records the tokens, while the ring
+    /// was serving.
     pub record_was_deleted: bool,
 }
 
@@ -70,7 +76,8 @@ impl Oracle {
         self.violation.get_or_insert(what);
     }
 
-    /// Resets the known generations, because a recreated resource starts again at generation 1.
+    /// Forgets the known generations after the DynomiteCluster was recreated, because it starts
+    /// again at generation 1.
     pub fn learn_new_resource(&mut self, resource: &DynomiteCluster) {
         self.generations.clear();
         self.learn_spec(resource);
@@ -86,7 +93,7 @@ impl Oracle {
 }
 
 impl World {
-    /// Checks the invariants of every step.
+    /// Checks the invariants that must hold after every step of the simulation.
     pub(crate) fn check(&mut self) {
         self.check_restores();
         self.check_data();
@@ -103,7 +110,8 @@ impl World {
         }
     }
 
-    /// Forgets the nodes that were taken out and are back.
+    /// Removes the nodes that serve again from the set of nodes that the operator has taken out of
+    /// service.
     fn take_back(&mut self) {
         let mut taken = std::mem::take(&mut self.oracle.taken);
         taken.retain(|name| {
@@ -111,20 +119,20 @@ impl World {
             let back = node.is_some_and(|node| {
                 node.is_ready() && node.terminating.is_none() && !node.is_distrusted()
             });
-            // The operator has withdrawn its order to discard the node's data, and the node is
-            // unready only because it is frozen.
+            // Also remove a node that is unready only because it is frozen. The operator has
+            // withdrawn its request to discard that node's data, so the operator is not the cause.
             let is_broken = node.is_some_and(|it| {
                 it.is_proven() && !it.is_distrusted() && it.freeze() != Freeze::Nothing
             });
-            // With stale views, the operator may still see the pod as ready from before its
-            // warm-up. So do not wait for the endpoints then.
+            // If the operator's view may be stale, do not wait until the pod is in the Service's
+            // endpoints. The operator may still see the pod as ready from before its warm-up.
             let may_seem_listed = self.config.stale_ms > 0 && self.config.misses_writes;
             !(is_broken || back && (may_seem_listed || self.in_endpoints(name)))
         });
         self.oracle.taken = taken;
     }
 
-    /// Whether the token record says that the ring serves.
+    /// Whether the ConfigMap that records the tokens says that the ring has begun to serve.
     fn record_says_served(&self) -> bool {
         let record = self.server.objects.config_maps.get("ring-tokens");
         let annotations = record.and_then(|record| record.metadata.annotations.as_ref());
@@ -187,8 +195,8 @@ impl World {
     }
 
     pub(crate) fn check_plan(&mut self, cluster: &Cluster, observed: &Observed, plan: &Plan) {
-        // A restore takes all nodes out of service at once, through their documents. So count only
-        // the other disruptions.
+        // Check that a plan takes down at most one node. A restore takes all nodes out of service
+        // at once by changing their configuration, so those changes do not count during a restore.
         let disruptive = if self.is_held_for_restore() {
             let is_deletion = |it: &Action| it.disrupts() && !matches!(it, Action::Assign { .. });
             plan.actions
@@ -227,7 +235,8 @@ impl World {
         }
     }
 
-    /// Checks the invariants of an action that takes nodes out.
+    /// If an action deletes a pod or a rack's StatefulSet, checks that the ring can spare those
+    /// nodes.
     pub(crate) fn check_disruption(&mut self, action: &Action) {
         match action {
             Action::Delete {
@@ -273,8 +282,9 @@ impl World {
             return;
         }
         let mut declared = self.expected_nodes();
-        // An administrator may request the replacement of a node that is unresponsive or excluded.
-        // Such a replacement waits only for the replicas of the same token.
+        // An administrator may request the replacement of a node that is unresponsive or excluded
+        // from the Service. Such a replacement needs only the replicas of the same token to be up,
+        // so ignore the other nodes.
         let pod = self.server.objects.pods.get(name);
         let marks = pod.and_then(|it| it.metadata.annotations.as_ref());
         let is_sound = |it: &Node| it.is_ready() && it.freeze() == Freeze::Nothing;
@@ -288,15 +298,15 @@ impl World {
             declared.retain(|it| self.oracle.tokens.get(it) == token);
         }
         let mut others = declared.iter().filter(|other| *other != name);
-        // A rack that has no data and cannot be scheduled may be down, once it was dropped from the
-        // quorum.
+        // A node may be missing if its rack was dropped from the quorum. That happens to a rack
+        // that has no data and cannot be scheduled.
         let counted = self.node(name).and_then(|it| it.disk.desired.as_ref());
         let counts = |other: &str| {
             let racks = counted.map_or(&[][..], |it| &it.quorum_racks);
             racks.is_empty() || racks.iter().any(|it| other.contains(it.as_str()))
         };
-        // The same applies to a rack that was removed and added again, while its old pods
-        // terminate.
+        // A terminating pod may also be down if its rack was dropped from the quorum. That happens
+        // when a rack was removed and added again.
         let is_down = |other: &str| match self.node(other) {
             Some(node) if !node.is_removed() || node.terminating.is_none() => !node.is_ready(),
             _ => counts(other),
@@ -310,17 +320,17 @@ impl World {
         self.take_out(name, |other| declared.contains(other));
     }
 
-    /// Checks a node that was told to discard its proof and warm up again. From then on, the node
-    /// counts as taken out.
+    /// If the operator has told a node to discard its proof and warm up again, checks that no other
+    /// replica is out of service. From then on, the node counts as out of service.
     pub(crate) fn check_renewal(&mut self, name: &str) {
         let node = self.node(name);
-        // A restore replaces the data of all replicas.
+        // Skip the check during a restore, which replaces the data of all replicas at once.
         let Some(node) = node.filter(|node| node.is_distrusted() && !self.is_held_for_restore())
         else {
             return;
         };
-        // A node that needs a copy or has diverged counts towards no majority, and its warm-up may
-        // be the only way to regain a majority. So it does not count as taken out.
+        // Skip the check for a node that needs a copy or has diverged. Such a node counts towards
+        // no majority, and its warm-up may be the only way to regain a majority.
         let peers = self.nodes().filter(|other| other.token() == node.token());
         let peers: Vec<_> = peers.collect();
         let lacks_majority = !peers.iter().any(|it| it.facts().majority);
@@ -337,8 +347,8 @@ impl World {
         });
     }
 
-    /// Records that the operator takes a node out. No other node that `matters` may be taken out
-    /// already.
+    /// Records that the operator takes a node out of service. Fails the run if another node is
+    /// still out of service, and `matters` is true for that other node.
     fn take_out(&mut self, name: &str, matters: impl Fn(&str) -> bool) {
         self.take_back();
         let mut taken = self.oracle.taken.iter();
@@ -349,7 +359,8 @@ impl World {
         self.oracle.taken.insert(name.to_owned());
     }
 
-    /// Checks the removal of a rack: the remaining nodes have all owed writes, in their files too.
+    /// Checks that a rack may be removed. The remaining nodes must have all writes that the ring
+    /// must keep, in their files too.
     fn check_retirement(&mut self, set: &str, uid: &str) {
         let seen = self.server.objects.stateful_sets.get(set);
         let meets = seen.is_some_and(|seen| seen.metadata.uid.as_deref() == Some(uid));
@@ -402,13 +413,13 @@ impl World {
         }
     }
 
-    /// Checks a document that a node has accepted.
+    /// Checks a configuration that a node has accepted from the operator.
     pub(crate) fn check_document(&mut self, name: &str, given: &NodeDesired) {
         if let Some(desired) = &given.rescale {
             self.check_desired(desired);
         }
-        // A new pod may get another token if a rescale has retired its old token while its rack was
-        // removed.
+        // Allow a new pod to get another token, if a rescale has retired the old token while the
+        // pod's rack was removed.
         let last_pod = self.oracle.generations.get(name).map(|it| &it.1);
         let is_retired = |it: &Token| {
             self.nodes()
@@ -434,8 +445,9 @@ impl World {
         let pod = given.node.pod_uid.clone();
         let new = (given.cluster_generation, pod, given.generation);
         let old = self.oracle.generations.insert(name.to_owned(), new.clone());
-        // A document's own generation is compared only within one pod, because a pod without a
-        // volume remembers no document of its predecessor.
+        // Check that the configuration is newer than the last. Compare its own generation only
+        // within one pod, because a pod without a volume does not remember its predecessor's
+        // configuration.
         let back = |old: &(i64, String, u64)| new.0 < old.0 || (new.1 == old.1 && new.2 <= old.2);
         if let Some(old) = old.filter(back) {
             self.oracle
@@ -448,8 +460,8 @@ impl World {
                 .fail(format!("{name} was told to serve and is told not to"));
         }
         let said = self.oracle.settings.get(&given.cluster_generation);
-        // The operator adds the default hash tag to a ring that starts empty, and every simulated
-        // ring does.
+        // Expect the default hash tag too. The operator adds it to a ring that starts empty, and
+        // every simulated ring starts empty.
         let tag = ("hash_tag".to_owned(), "{}".to_owned());
         let said = said.map(|said| said.clone().into_iter().chain([tag]).collect());
         if said.as_ref() != Some(&given.engine.settings) {

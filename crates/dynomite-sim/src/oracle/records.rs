@@ -1,5 +1,6 @@
-//! The records of lost writes that any status has shown. `docs/runbooks/lost-writes.md` promises
-//! that a record's count is at least the number of lost writes, unless its message says otherwise.
+//! Collects the reports of lost writes that the status has shown, so that each lost write can be
+//! matched with a report. `docs/runbooks/lost-writes.md` promises that a report's count is at least
+//! the number of lost writes, unless its message says otherwise.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,15 +10,15 @@ use dynomite_api::crd::{LossReason, LossStatus};
 
 use crate::history::Excuse;
 
-/// A new record, or an increase in the count of an earlier record.
+/// A new report of lost writes in the status, or an increase in the count of an earlier report.
 #[derive(Clone, Debug)]
 struct Record {
-    /// `None` matches every token. It is used with rescales, because a key may have belonged to
-    /// another token when its write was lost.
+    /// The token whose writes were lost. `None` matches every token. Runs with rescales use `None`,
+    /// because a key may have belonged to another token when its write was lost.
     token: Option<Token>,
     shown_at: Duration,
     is_conflict: bool,
-    /// The number of lost writes that the record can still explain; `None` if the count is unknown.
+    /// How many more lost writes this report can cover; `None` if its count is unknown.
     writes: Option<u64>,
 }
 
@@ -28,7 +29,8 @@ pub(super) struct Records {
 }
 
 impl Records {
-    /// Adds a record from the status. Returns whether the record is new, or its count has grown.
+    /// Adds a report of lost writes from the status. Returns whether the report is new, or its
+    /// count has grown.
     pub(super) fn note(&mut self, loss: &LossStatus, token: Option<Token>, now: Duration) -> bool {
         let counted = self.counted.get(&loss.id).copied();
         if counted >= Some(loss.writes) {
@@ -46,8 +48,9 @@ impl Records {
         true
     }
 
-    /// Deducts one lost write from the oldest matching record, so that newer records remain for
-    /// newer writes. Returns false if a record is required and no record matches.
+    /// Matches one lost write with a report of lost writes, and decrements that report's count.
+    /// Uses the oldest matching report, so that newer reports remain for newer writes. Returns
+    /// false if `excuse` requires a report and none matches.
     pub(super) fn redeem(&mut self, token: Token, excuse: Excuse) -> bool {
         let Excuse::Recorded { since, is_conflict } = excuse else {
             return true;

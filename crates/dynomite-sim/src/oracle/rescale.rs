@@ -1,4 +1,4 @@
-//! The invariants for pods and desired documents during a rescale.
+//! Checks the invariants for pods and node configurations during a rescale.
 
 use std::collections::BTreeSet;
 
@@ -32,14 +32,14 @@ impl World {
         }
     }
 
-    /// Checks that a pod that a `StatefulSet` scales away owns no keys. A later pod of that name is
-    /// a new node.
+    /// Checks that a pod owns no keys when its `StatefulSet` is scaled down and removes it. Also
+    /// forgets the pod, because a later pod of that name is a new node.
     pub(crate) fn check_scaled_away(&mut self, name: &str) {
         let group = self.oracle.tokens.remove(name);
         self.oracle.with_serve_order.remove(name);
         self.oracle.taken.remove(name);
-        // A following datacenter is exempt if its own map has dropped the token. A ring that joins
-        // a home routes by its own map until it has got the home's map.
+        // Exempt a follower datacenter whose own map of token ranges has dropped the token. A ring
+        // that joins a home routes by its own map until it has got the home's map.
         let is_given_up = |id: dynomite_api::Token| {
             let lacks = |desired: &DesiredRescale| {
                 desired
@@ -60,8 +60,9 @@ impl World {
         }
     }
 
-    /// Checks that a sweep starts only when all ready nodes have the new map. A sweep deletes moved
-    /// keys from their old owner, where a node with an older map would still look for them.
+    /// Checks that the cleanup after a rescale (the sweep) starts only when all ready nodes have
+    /// the new map of token ranges. The cleanup deletes moved keys from their old owner, where a
+    /// node with an older map would still look for them.
     pub(super) fn check_desired(&mut self, desired: &DesiredRescale) {
         if desired.task != Some(RescaleTask::Sweep) {
             return;

@@ -1,5 +1,5 @@
-//! Checks that a backup has every write from before it was requested, and that a restore either
-//! gives exactly the data of its point in time or changes nothing.
+//! Checks backups and restores. A backup must have every write from before it was requested. A
+//! restore must either give exactly the data of its point in time, or change nothing.
 //!
 //! The checks use only what clients have seen: when each write was sent, and when it was
 //! acknowledged.
@@ -26,12 +26,12 @@ struct Period {
 
 #[derive(Default)]
 pub(crate) struct Restores {
-    /// The loads of restored data that were already checked, each as the node's name and the time
-    /// of its proof.
+    /// The restored nodes whose data was already checked, each as the node's name and the time of
+    /// its proof.
     judged: BTreeSet<(String, Option<Timestamp>)>,
     /// The restores that have replaced the data of some node, by UID.
     loaded: BTreeSet<String>,
-    /// The keys of the acknowledged writes that a restore has undone, each with that restore's UID.
+    /// For the key of each acknowledged write that a restore has undone, the UID of that restore.
     undone: BTreeMap<String, String>,
     /// The largest offset that any clock has had, in milliseconds.
     skew_ms: u64,
@@ -163,7 +163,8 @@ impl World {
         Ok(())
     }
 
-    /// Checks the backups and restores of a world that has settled.
+    /// Checks the contents of all backups and the outcomes of all restores. Call this when the
+    /// cluster has settled.
     pub(crate) fn check_backups_and_restores(&self) -> Result<(), String> {
         for (name, restore) in &self.server.objects.restores {
             let uid = restore.metadata.uid.clone().unwrap_or_default();

@@ -1,5 +1,5 @@
-//! Checks that the status shows every wait of the operator, and agrees with what clients
-//! experience.
+//! Checks that the status shows everything that the operator is waiting for, and that it agrees
+//! with what clients experience.
 
 use std::collections::BTreeMap;
 
@@ -10,22 +10,24 @@ use dynomite_planner::{Failure, Outcome, Plan, StepName, Wait};
 use crate::ring::Node;
 use crate::world::World;
 
-/// The maximum length of `status.plan`. Further waits are truncated.
+/// The maximum number of entries in `status.plan`. Further entries are left out.
 const PLAN_LIMIT: usize = 32;
 
 /// The time within which the status must reflect a change of the ring, in milliseconds.
 const STATUS_TIMEOUT_MS: u64 = 10_000;
-/// A streak needs this many replies to count as evidence. A shorter streak may be chance.
+/// How many consecutive writes must all succeed, or all fail, before they can contradict the
+/// status. Fewer may be chance.
 const ENOUGH_REPLIES: u32 = 10;
 
-/// The latest writes of a token, which have all succeeded or all failed.
+/// The latest consecutive writes to a token that had the same outcome: all succeeded, or all
+/// failed.
 struct Streak {
     succeeds: bool,
     replies: u32,
     last: u64,
 }
 
-/// What clients have seen, and where the status contradicts it.
+/// The outcomes of the clients' writes, and the ways in which the status contradicts them.
 #[derive(Default)]
 pub(crate) struct Experience {
     streaks: BTreeMap<Token, Streak>,
@@ -78,8 +80,8 @@ impl Experience {
             .map(|it| self.streaks.get(&it.token).filter(is_clear));
         let mut served = streaks.map(|streak| Some(streak?.succeeds)).peekable();
         served.peek()?;
-        // With local writes, even an unready node can acknowledge writes, so they may succeed while
-        // `Available` is false.
+        // If the datacenter acknowledges writes locally, allow writes to succeed while `Available`
+        // is false, because even an unready node can acknowledge them.
         let writes_locally = status
             .home
             .as_ref()
@@ -103,7 +105,8 @@ impl Experience {
     }
 }
 
-/// A wait of the plan that is missing in `status.plan`, although that list is not full.
+/// Something that the operator waits for but does not list in `status.plan`, although that list is
+/// not full.
 pub(crate) fn untold_wait<'a>(plan: &'a Plan, made: &DynomiteClusterStatus) -> Option<&'a Wait> {
     let is_in_status = |reason: &str| {
         let mut entries = made.plan.iter();
@@ -114,8 +117,8 @@ pub(crate) fn untold_wait<'a>(plan: &'a Plan, made: &DynomiteClusterStatus) -> O
 }
 
 impl World {
-    /// Checks that a status agrees with the clients' replies, and that every voter that it lists is
-    /// admitted.
+    /// Checks that a status agrees with the clients' replies, and that every replica that it lists
+    /// as a voter really may vote.
     pub(crate) fn check_experience(&mut self, status: &DynomiteClusterStatus) {
         let voters = status.tokens.iter().flat_map(|token| &token.voters);
         let unadmitted =
@@ -123,16 +126,16 @@ impl World {
         let mut found: Vec<String> = unadmitted
             .map(|name| format!("the status counts {name} as a voter while it is not admitted"))
             .collect();
-        // A terminating pod keeps serving requests from its peers until its writes are merged. So
-        // writes may succeed although the status rightly does not count that pod.
+        // Allow writes to succeed while a terminating pod still serves. The status rightly does not
+        // count that pod, but the pod serves its peers' requests until they have merged its writes.
         let has_unready_help = self
             .nodes()
             .any(|it| it.terminating.is_some() && it.reads());
         let (now, experience) = (self.now, &mut self.oracle.experience);
         found.extend(experience.contradicts(status, now, has_unready_help));
         let mut before = std::mem::take(&mut experience.contradictions);
-        // Restart the timers after the operator was down, because it had no chance to correct the
-        // status.
+        // Forget when the contradictions began if the operator was down, because it had no chance
+        // to correct the status.
         if std::mem::replace(&mut experience.judged_at, now) + STATUS_TIMEOUT_MS / 2 < now {
             before.clear();
         }
@@ -180,8 +183,8 @@ impl World {
             let what = format!("Ready is {} without a reason", ready.status);
             self.oracle.fail(what);
         }
-        // A ready ring still compares its replicas, takes backups and writes Events. Failures of
-        // these routine actions do not make it unready.
+        // Ignore failures of routine actions: comparing replicas, taking backups and writing
+        // Events. They do not make a ring unready.
         let is_routine = |it: &Failure| {
             matches!(it.step, StepName::Compare | StepName::Snapshot)
                 || it.target.starts_with("Event")

@@ -1,8 +1,8 @@
-//! *Tentative* writes: acknowledged writes that may still be lost, because not all replicas have
-//! them yet.
+//! Tracks and checks *tentative* writes: acknowledged writes that may still be lost, because not
+//! all replicas have them yet.
 //!
-//! Each lost write needs its own cause that the manual allows, and the record of the loss that the
-//! manual promises for that cause.
+//! Each lost write needs its own cause that the manual allows. If the manual promises a report of
+//! the loss for that cause, the status must show that report.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,8 +14,7 @@ use crate::ring::{Node, Ring};
 use crate::store::Keys;
 use crate::world::World;
 
-/// During a partition, the interval at which the stores are checked for the tentative writes, in
-/// milliseconds.
+/// During a partition, how often to check which stores have the tentative writes, in milliseconds.
 const CHECK_INTERVAL_MS: u64 = 500;
 /// A store syncs its files within this time.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,14 +25,15 @@ const MAX_RESTART_DURATION: Duration = Duration::from_secs(4);
 pub(super) enum Standing {
     /// A ring with leaders has acknowledged the write at `DC_ONE`.
     Ordered,
-    /// Like `Ordered`, but the write was slow on a network that loses packets. So its coordinator
-    /// may have retried it at another replica, and then again at the first replica.
+    /// Like `Ordered`, but the write was slow on a network that loses packets. So the node that
+    /// received it may have retried it at another replica, and then again at the first replica.
     Rerouted,
-    /// Only a minority of the replicas of a classical ring has had the write.
+    /// Only a minority of the replicas of a classical (leaderless) ring has had the write.
     Minority,
-    /// A majority of the replicas of a classical ring has had the write.
+    /// A majority of the replicas of a classical (leaderless) ring has had the write.
     Majority,
-    /// The write was owed, until a recovery or an administrator accepted data without it.
+    /// The ring had to keep the write at first, but a recovery or an administrator has since
+    /// accepted data without it.
     GivenUp,
 }
 
@@ -43,7 +43,8 @@ pub(super) struct Tentative {
     pub(super) standing: Standing,
     /// Whether a serving replica may have missed the write.
     pub(super) may_be_missed: bool,
-    /// Whether a takeover or a recovery has continued without the write, which it must record.
+    /// Whether a new leader or a recovery has continued without the write. The ring must report
+    /// such a loss.
     pub(super) is_taken_over: bool,
 }
 
@@ -86,9 +87,9 @@ impl World {
                 |node: &&Node| it.write.is_in(node.keys()),
             );
             let serving = pods.clone().filter(|node| node.holds_data());
-            // Whether the write is safe only when every replica has it, even those that are down.
-            // Replicas that return with their own files may win an election, or a comparison,
-            // without the write.
+            // Whether the write is safe only when every replica has it, even the replicas that are
+            // down. A replica that returns with files that lack the write may win an election, or a
+            // comparison of the replicas' keys.
             let needs_all = match it.standing {
                 Standing::Minority => it.may_be_missed,
                 Standing::Majority => {
@@ -110,8 +111,8 @@ impl World {
                 ledger.owe(token, it.write, self.now);
                 continue;
             }
-            // A majority must consist of racks that count for the quorum, and must include at least
-            // one rack that stays in the spec.
+            // Check whether the write has reached a majority. Count only racks that are in the
+            // quorum, and require at least one rack that stays in the spec.
             let counts = |node: &&Node| !node.is_removed();
             let mut holders = serving.filter(has_it).filter(counts);
             if it.standing == Standing::Minority
@@ -140,23 +141,24 @@ impl World {
     fn excuses(&self, it: &Tentative, keys: &Keys) -> Vec<Excuse> {
         let (ring, write) = (&self.ring, &it.write);
         // Whether so many replicas have lost their data since the write that the remaining replicas
-        // are no majority.
+        // are not a majority.
         let ends_majority = || {
             let failed: BTreeSet<_> = write.failures(ring).map(|it| &it.node).collect();
             let token = ring.group_of(&write.key);
             let replicas = self.nodes().filter(|it| it.token() == token).count();
             !self.config.persistent && 2 * failed.len() >= replicas
         };
-        // An engine that has just started accepts writes before it is connected to all replicas.
+        // Whether the write was sent just after a node's failure. It may then be lost, because an
+        // engine that has just restarted accepts writes before it is connected to all replicas.
         let follows_restart = || {
             let mut failures = ring.evidence.failures().iter();
             failures.any(|it| (it.at..it.at + MAX_RESTART_DURATION).contains(&write.sent))
         };
-        // A write may be lost while the mode changes. See "Switching between the modes" in
-        // `docs/reference/consistency.md`.
+        // A write may be lost while the ring switches between leaders and the leaderless mode. See
+        // "Switching between the modes" in `docs/reference/consistency.md`.
         let is_switched = self.config.misses_writes && write.sent < self.oracle.switched_until;
-        // The record of a conflict is lost when all engines that have it fail. See "Risk" in
-        // `docs/runbooks/lost-writes.md`.
+        // Whether all replicas failed just after the write. They then also lose their report of a
+        // conflict. See "Risk" in `docs/runbooks/lost-writes.md`.
         let have_all_failed = || {
             let token = ring.group_of(&write.key);
             let later = ring.evidence.failures().iter();
@@ -166,8 +168,9 @@ impl World {
             let failed: BTreeSet<_> = later.map(|it| &it.node).collect();
             failed.len() >= self.server.resource.spec.racks.len()
         };
-        // The operator records the loss of a removed rack's writes at once. That may be well before
-        // the rack's pod exits, so the record can be older than the failure.
+        // Whether the write's last replica was in a removed rack. The operator reports that loss at
+        // once, which may be well before the rack's pod exits. So the report may be older than the
+        // failure.
         let is_removed = || {
             let last = write.last_failure(ring);
             last.is_some_and(|it| !self.declared().contains(&it.node))
@@ -187,14 +190,14 @@ impl World {
                 excuses.push(Excuse::recorded(write.sent));
                 excuses
             }
-            // A retried write may end with another position or id than its client was told. See
-            // "With a leader" in `docs/reference/recovery.md`.
+            // Allow a retried write to end at another position, or with another stream id, than its
+            // client was told. See "With a leader" in `docs/reference/recovery.md`.
             Standing::Rerouted if write.has_effect_in(keys) => vec![Excuse::Silent],
             Standing::Ordered | Standing::Rerouted => write.excuses(ring, keys),
             Standing::GivenUp => vec![Excuse::recorded(write.sent)],
-            // A classical ring loses a write if the last replica that had it crashes, and does not
-            // record that loss. See "In a classical ring" in `docs/reference/recovery.md`, and
-            // "Risk" in `docs/runbooks/lost-writes.md`.
+            // A classical (leaderless) ring loses a write if the last replica that had it crashes,
+            // and does not report that loss. See "In a classical ring" in
+            // `docs/reference/recovery.md`, and "Risk" in `docs/runbooks/lost-writes.md`.
             _ if write.last_failure(ring).is_some() => vec![Excuse::Silent],
             Standing::Majority if ends_majority() => vec![Excuse::Silent],
             Standing::Majority if it.may_be_missed && was_unsynced(ring, write) => {
@@ -207,8 +210,9 @@ impl World {
         }
     }
 
-    /// Checks that each lost tentative write has an allowed cause, and the record that this cause
-    /// requires. Call this when the world has settled.
+    /// Checks each acknowledged write that was lost before it reached all replicas. The loss needs
+    /// an allowed cause, and the report in the status that this cause requires. Call this when the
+    /// cluster has settled.
     pub(super) fn check_tentative_writes(&self) -> Result<(), String> {
         let ledger = &self.oracle.ledger;
         let mut lost: Vec<_> = (ledger.tentative.iter())
@@ -221,8 +225,8 @@ impl World {
                 Some((it, token, keys, self.excuses(it, keys)))
             })
             .collect();
-        // Match the writes with the fewest causes first, so that a write with two causes does not
-        // use up the only record that fits another write.
+        // Match the writes with the fewest possible causes first. Otherwise a write with two causes
+        // might use up the only loss report that fits another write.
         lost.sort_by_key(|(it, .., excuses)| (excuses.len(), it.write.sent));
         let mut records = ledger.records.clone();
         lost.iter().try_for_each(|(it, token, keys, excuses)| {

@@ -1,5 +1,6 @@
-//! Simulates a sidecar's uploads of the log to the archive. As in the sidecar, the real
-//! [`ArchiveDuty`] decides when to upload, and the real [`Head`] tracks the end of the archive.
+//! Simulates how a sidecar uploads the log of writes to the archive, for point-in-time recovery. As
+//! in the sidecar, the real [`ArchiveDuty`] decides when to upload, and the real [`Head`] tracks
+//! the end of the archive.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -23,7 +24,8 @@ pub(super) struct Archiver {
     duty: ArchiveDuty,
     began: Duration,
     due: Duration,
-    /// The head of the archive chain, as this node has last read or written it.
+    /// The token's current chain (a gapless series of archived log files) and its head (where it
+    /// ends), as this node has last read or written them.
     head: Option<(Chain, Head)>,
     is_drained: bool,
 }
@@ -53,7 +55,8 @@ impl Disk {
 }
 
 impl Ring {
-    /// Runs a round of archiving if one is due. `is_last` is true when the sidecar shuts down.
+    /// Uploads the node's new log entries to the archive, if that is due. `is_last` is true when
+    /// the sidecar shuts down.
     pub(super) fn archive(&mut self, node: usize, is_last: bool) {
         let (now, pod) = (self.now, &mut self.nodes[node]);
         let (Some(sidecar), Some(desired)) = (&mut pod.sidecar, &pod.disk.desired) else {
@@ -118,7 +121,8 @@ impl Ring {
             };
     }
 
-    /// Reads the chain's head from the bucket. Returns whether another replica has advanced it.
+    /// Reads from the bucket where the token's archived log ends. Returns whether another replica
+    /// has extended it since this node's last read or write.
     fn read_head(&self, archiver: &mut Archiver) -> bool {
         let chain = self.bucket.newest_chain(&archiver.cluster, archiver.group);
         let stored = chain.and_then(|it| self.bucket.head(&it).map(|head| (it, head)));

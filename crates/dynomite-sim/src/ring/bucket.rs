@@ -1,5 +1,5 @@
-//! The simulated object storage. The archive's heads and segments and the backups' manifests have
-//! their real formats. A snapshot holds the keys of a model store instead of an RDB file.
+//! Simulates the object storage for backups. Backup manifests and the files of the archived log
+//! have their real formats. A snapshot holds the keys of a model store instead of an RDB file.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ pub(super) const STORE_RELEASE: &str = "valkey 8.1.0";
 
 struct Object {
     bytes: Vec<u8>,
-    /// The content of a snapshot.
+    /// If the object is a snapshot, the keys in it.
     keys: Option<Keys>,
     modified: Timestamp,
 }
@@ -39,7 +39,7 @@ pub(super) fn place(cluster: &ClusterRef) -> Place {
     Place::new("", &cluster.namespace, &cluster.name, &cluster.uid).expect("usual names")
 }
 
-/// Whether a key of database 0 belongs to this range.
+/// Whether a key of database 0 hashes into the token range `range`.
 pub(super) fn owns(range: &TokenRange, key: &str) -> bool {
     let tokens: Vec<_> = range.tokens.iter().map(|it| Token(it.0)).collect();
     Ownership::new(&tokens, Token(range.own.0)).owns(Placement::default().token(key.as_bytes()))
@@ -101,7 +101,7 @@ impl Bucket {
     }
 
     /// Stores the snapshot of one token in a backup, and returns the snapshot's entry for the
-    /// manifest.
+    /// backup manifest.
     pub(super) fn put_snapshot(
         &mut self,
         (cluster, backup): (&ClusterRef, &str),
@@ -188,8 +188,8 @@ impl Bucket {
             .ok_or_else(|| failed(FAILURE_NO_SUCH_OBJECT, format!("{} is missing", part.key)))
     }
 
-    /// Replays the archive's segments in the order that the real [`Walk`] gives. A model store
-    /// replaces the store of the scratch pod.
+    /// Replays archived writes on top of a base backup, and stores the result as a new snapshot.
+    /// The real [`Walk`] chooses the archive files to read. A model store executes the writes.
     fn replay(
         &mut self,
         order: &ReplayOrder,

@@ -1,5 +1,6 @@
-//! The network between datacenters, and the *channels* over it: the connections that sidecars keep
-//! open between replicas in different datacenters.
+//! Simulates the network between datacenters, and the *channels* over it. A channel is a
+//! replication connection that the sidecars keep open between two replicas in different
+//! datacenters.
 
 use std::time::Duration;
 
@@ -15,8 +16,8 @@ use crate::world::{DATACENTERS, RACKS};
 const DATACENTER_LATENCY: Duration = ms(50);
 const RECONNECT_INTERVAL: Duration = ms(500);
 
-/// Adds the home's other replicas as donors, because a planner without link Secrets knows only the
-/// home's first replica.
+/// Adds the home's other replicas as donors. Without the Secrets that link the datacenters, the
+/// operator knows only the home's first replica.
 pub(super) fn add_remote_donors(desired: &mut NodeDesired) {
     if let Some(first) = desired.donors.iter().find_map(|it| it.remote.clone())
         && desired.links.is_empty()
@@ -28,7 +29,7 @@ pub(super) fn add_remote_donors(desired: &mut NodeDesired) {
 }
 
 impl Ring {
-    /// Divides the nodes evenly among datacenters, in the order of their numbers.
+    /// Divides the nodes evenly among datacenters, in the order of their indexes.
     pub(crate) fn spread_over(&mut self, datacenters: usize) {
         let size = self.nodes.len() / datacenters;
         for (index, node) in self.nodes.iter_mut().enumerate() {
@@ -50,8 +51,8 @@ impl Ring {
         DATACENTER_LATENCY * u32::from(donor.is_some_and(|it| it.remote.is_some()))
     }
 
-    /// Finds the index of the node that `donor` refers to, in the datacenter of `node` or behind
-    /// another datacenter's gateway.
+    /// Finds the index of the node that `donor` refers to. The donor may be in the datacenter of
+    /// `node`, or in another datacenter.
     pub(super) fn find_donor(&self, node: usize, donor: &Donor) -> Option<usize> {
         let Some(remote) = &donor.remote else {
             return self.resolve(&donor.host);
@@ -98,8 +99,8 @@ impl Ring {
         }
     }
 
-    /// The first line that a sidecar sends to its engine on a new channel to `other`. `None` if the
-    /// sidecar opens no channel to that node.
+    /// The first line that the sidecar of `node` sends to its engine on a new connection to
+    /// `other`, a replica in another datacenter. `None` if the sidecar opens no such connection.
     fn greeting(&self, node: usize, other: usize) -> Option<String> {
         let own = self.nodes[node].life()?.desired()?;
         let far = &self.nodes[other].life()?.desired()?.node;
@@ -119,8 +120,8 @@ impl Ring {
         }
     }
 
-    /// Partitions two datacenters from each other. Their channels are reset if `resets` is true,
-    /// and otherwise just stop delivering.
+    /// Partitions two datacenters from each other. The connections between them are reset if
+    /// `resets` is true, and otherwise just stop delivering.
     pub(crate) fn separate_datacenters(&mut self, pair: [usize; 2], resets: bool) {
         for a in self.all() {
             for b in self.all() {

@@ -1,4 +1,4 @@
-//! Clients, and the record of all their requests and replies.
+//! Simulates Redis clients, and records all their requests and replies.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -12,8 +12,9 @@ use super::Ring;
 use super::network::Part;
 use crate::key_name;
 
-/// One database for each case. Database 0 is sharded over the ring. Database 1 is mapped to another
-/// number in the stores, and database 3 keeps its number.
+/// The databases that tests with several databases use. Each covers a different case. Database 0 is
+/// sharded over the ring. Database 1 has another number inside the stores, and database 3 keeps its
+/// number.
 pub const SEVERAL_DATABASES: &[u8] = &[0, 1, 3];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -99,7 +100,8 @@ pub(super) struct Client {
     wire: Option<usize>,
     parser: ReplyParser,
     inbox: BytesMut,
-    /// The indexes of the operations that have no reply yet. `None` stands for a `SELECT`.
+    /// The requests that have no reply yet, as indexes into `Ring::operations`. `None` stands for a
+    /// `SELECT`.
     pending: VecDeque<Option<usize>>,
     /// The database of the last `SELECT`.
     database: Database,
@@ -152,7 +154,7 @@ impl Ring {
         self.nodes[self.clients[operation.client].node].datacenter
     }
 
-    /// The rack to which a request was sent, by the name of its StatefulSet.
+    /// The rack to which a request was sent, as the name of the rack's StatefulSet.
     pub(crate) fn rack_of(&self, operation: &Operation) -> &str {
         let pod = &self.nodes[self.clients[operation.client].node].name;
         pod.rsplit_once('-').map_or(pod, |(rack, _)| rack)
@@ -172,8 +174,8 @@ impl Ring {
         Database::new(number).expect("a database from 0 to 15")
     }
 
-    /// A key name that is unique for each number. Consecutive numbers get the same key in different
-    /// databases.
+    /// A key name that is unique for each number. With several databases, consecutive numbers get
+    /// the same key in different databases, such as `w3`, `w3@1` and `w3@3`.
     pub(crate) fn numbered_key(&self, prefix: &str, number: usize) -> String {
         let count = self.databases.len();
         let database = Database::new(self.databases[number % count]);
@@ -183,8 +185,8 @@ impl Ring {
         key_name::join(database.expect("a database from 0 to 15"), &key).into_owned()
     }
 
-    /// Sends requests in one write, and returns their indexes in `operations`. All their keys must
-    /// be in the same database, like `a@3` and `b@3`.
+    /// Sends requests as one pipeline, and returns their indexes in `operations`. All their keys
+    /// must be in the same database, like `a@3` and `b@3` in database 3.
     pub fn pipeline(&mut self, client: usize, requests: &[&str]) -> std::ops::Range<usize> {
         let Client { node, wire, .. } = self.clients[client];
         let wire = wire
@@ -218,8 +220,8 @@ impl Ring {
         self.pipeline(client, &[request]).start
     }
 
-    /// Ends the current history of racing requests, because later data may not reflect those
-    /// requests, as after a restore.
+    /// Ends the current *history*, a series of requests that must be linearizable together. Call
+    /// this when later data may not reflect those requests, as after a restore.
     pub(crate) fn end_history(&mut self) {
         self.history_starts.push((self.operations.len(), self.now));
     }
@@ -236,8 +238,8 @@ impl Ring {
         self.history_starts.len()
     }
 
-    /// The operations of each history. If a reply has arrived after the end of its history, the
-    /// operation's outcome counts as unknown.
+    /// The operations, split into the histories that are checked separately for linearizability. If
+    /// a reply has arrived after the end of its history, the operation's outcome counts as unknown.
     pub(crate) fn histories(&self) -> Vec<Vec<Operation>> {
         let (mut rest, mut ended) = (self.operations.clone(), Vec::new());
         let mut taken = 0;

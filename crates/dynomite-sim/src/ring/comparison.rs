@@ -1,8 +1,9 @@
-//! Simulates the sidecar's IO for a comparison of keys (anti-entropy), and for the merge after all
-//! replicas were down. The lifecycle's real [`Comparison`] decides which value wins.
+//! Simulates the sidecar's IO for two jobs: comparing the keys of replicas (anti-entropy), and
+//! merging their keys after all replicas were down. The sidecar's real [`Comparison`] decides which
+//! value wins.
 //!
-//! Keys are repaired only in classical rings. With leaders, a difference between replicas is a bug,
-//! and a repair would hide it from the oracles.
+//! Differing keys are repaired only in classical (leaderless) rings. With leaders, a difference
+//! between replicas is a bug, and a repair would hide it from the simulation's checks.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,14 +22,14 @@ use super::{Node, Ring};
 use crate::store::Store;
 use crate::time::{ms, shown};
 
-/// How long the leader of a round waits for the other replicas to get the operator's
-/// `CompareOrder`.
+/// How long the node that runs a comparison waits for the other replicas to get the operator's
+/// request for it (`CompareOrder`).
 const JOIN_TIMEOUT: Duration = ms(30_000);
 
 #[derive(Default)]
 pub(super) struct Comparer {
     report: CompareReport,
-    /// The round of comparison that this node currently leads.
+    /// The comparison of the replicas' keys that this node currently runs.
     round: Option<Round>,
 }
 
@@ -39,13 +40,14 @@ struct Round {
     stage: Stage,
 }
 
-/// Each stage takes one step of the sidecar, so that writes and faults can happen between the
-/// stages.
+/// The stages of a comparison. Each stage takes one step of the sidecar, so that writes and faults
+/// can happen between the stages.
 #[derive(Clone, Copy)]
 enum Stage {
     FirstLook,
     SecondLook,
-    /// The replica at this index in the `CompareOrder` repairs its store.
+    /// The replica at this index in the `CompareOrder` overwrites its differing keys with the
+    /// winning values.
     Repair(usize),
 }
 
@@ -73,8 +75,8 @@ impl Node {
         (order.pod_uid == self.uid).then_some(order)
     }
 
-    /// The operator's `CompareOrder`, if the node can take part. A comparison needs a node that
-    /// serves, and a merge needs a node without a proof.
+    /// The operator's request to compare or merge the replicas' keys, if the node can take part. A
+    /// comparison needs a node that serves, and a merge needs a node without a proof.
     fn compare_work(&self) -> Option<&CompareOrder> {
         let life = self.life()?;
         self.compare_order().filter(|order| match order.merge {
@@ -103,7 +105,7 @@ impl Node {
 }
 
 impl Ring {
-    /// Advances the round of comparison that this node leads by one stage.
+    /// If this node runs a comparison of the replicas' keys, advances it by one stage.
     pub(super) fn compare(&mut self, node: usize) {
         let (now, pod) = (self.now, &self.nodes[node]);
         let work = pod.compare_work().filter(|it| it.leader == pod.name);
@@ -136,8 +138,8 @@ impl Ring {
         };
         let outcome = match round.order.merge {
             _ if work.as_ref() == Some(&round.order) => self.advance(node, &mut round),
-            // Drop an interrupted merge without a result. The operator orders it again when it
-            // reaches all replicas.
+            // Drop an interrupted merge of the replicas' keys without a result, because the
+            // operator requests it again when it reaches all replicas.
             Some(_) => return,
             None => Some(Err(broken("Withdrawn", "the order has ended".to_owned()))),
         };
@@ -162,7 +164,8 @@ impl Ring {
         }
     }
 
-    /// Runs the next stage. Returns the outcome if the round has ended.
+    /// Runs the next stage of a comparison of the replicas' keys. Returns the outcome if the
+    /// comparison has ended.
     fn advance(&mut self, node: usize, round: &mut Round) -> Option<Result<(), Broken>> {
         let timeout = self.nodes[node].life()?.desired()?.engine.timeout_ms;
         let ripe_at = round
@@ -207,8 +210,8 @@ impl Ring {
         None
     }
 
-    /// The nodes of the replicas that the `CompareOrder` lists. Fails unless this node can reach
-    /// all of them.
+    /// The indexes of the nodes that take part in the comparison `order`. Fails unless this node
+    /// can reach all of them.
     fn reach_replicas(&self, node: usize, order: &CompareOrder) -> Result<Vec<usize>, Broken> {
         let answers = |it: &usize| {
             let other = &self.nodes[*it];

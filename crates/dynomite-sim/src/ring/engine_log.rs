@@ -1,5 +1,5 @@
-//! Captures the engines' log lines. They go into the transcript, and show which code paths a run
-//! has reached.
+//! Captures the engines' log lines. They go into the output of the run, and show which code paths
+//! the run has reached.
 
 use std::cell::RefCell;
 use std::fmt::{self, Write as _};
@@ -12,8 +12,8 @@ use tracing::{Event, Level, Metadata, Subscriber};
 use super::Ring;
 
 const LEADS: &str = "this replica leads";
-/// The log lines of a *takeover*: a replica continues without writes that the ring may have
-/// committed, and records that possible loss.
+/// The log lines of a *takeover*. In a takeover, a replica becomes the leader although it may lack
+/// committed writes, and reports that possible loss.
 const TAKEOVERS: [&str; 2] = [
     "this replica leads without replicas that may have later writes",
     "no other replica has data: the order begins again with this store",
@@ -26,8 +26,8 @@ struct Line {
 }
 
 thread_local! {
-    /// The lines of the engine that was called last. A run has one thread and calls one engine at a
-    /// time, so the lines of different engines do not mix.
+    /// The log lines of the engine that was called last. A run has one thread and calls one engine
+    /// at a time, so the lines of different engines do not mix.
     static LINES: RefCell<Vec<Line>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -81,7 +81,8 @@ impl Ring {
             self.say(format!("{}: {message}{fields}", self.nodes[node].name));
             self.reach(&message);
             self.elections += usize::from(message == LEADS && fields != " term=0");
-            // An engine whose store is down may log a takeover, but cannot complete it.
+            // Ignore a takeover (leading despite possibly missing writes) if the store is down,
+            // because the engine cannot complete it then.
             if TAKEOVERS.contains(&message.as_str()) && self.nodes[node].store.is_some() {
                 self.note_takeover(node);
             }

@@ -1,5 +1,5 @@
-//! Records what the stores contained at each event that may explain a lost write. Only the oracles
-//! read these records.
+//! Records what the stores contained at each event that may explain a lost write, such as a crash.
+//! Only the simulation's checks read these records.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,12 +16,14 @@ const DETECTION_WINDOW: Duration = ms(5000);
 /// After replicas have diverged, the operator makes one side copy the other within this time.
 const DIVERGENCE_WINDOW: Duration = ms(90_000);
 
-/// A node has crashed or was killed, or has lost its data.
+/// A failure of a node, with the data that its replicas had at that moment. The node has crashed,
+/// was killed, or has lost its data.
 pub(crate) struct NodeFailure {
     pub(crate) token: Option<Token>,
     pub(crate) node: String,
     pub(crate) at: Duration,
-    /// The failure excuses only writes that were sent at this time or later.
+    /// The failure can explain the loss of a write only if the write was sent at this time or
+    /// later.
     pub(crate) explains_since: Duration,
     /// Whether the node has never had a majority since its ring was created.
     pub(crate) was_always_alone: bool,
@@ -32,17 +34,17 @@ pub(crate) struct NodeFailure {
     pub(crate) survivors: Vec<Keys>,
 }
 
-/// A replica has become the leader without replicas that may have later writes, and has logged
-/// that.
+/// The event that a replica has become the leader without waiting for replicas that may have later
+/// writes. The engine logs this event.
 pub(crate) struct Takeover {
     pub(crate) token: Token,
     pub(crate) keys: Keys,
-    /// The keys of each other replica that was reachable and healthy, so that the new leader could
-    /// have got its writes.
+    /// The keys of each other replica that was reachable and healthy. The new leader could have
+    /// fetched the writes of those replicas.
     pub(crate) helpers: Vec<Keys>,
 }
 
-/// A store has executed an append to a list or a stream in the role of a primary.
+/// The event that a store, as a primary, has appended to a list or a stream.
 pub(crate) struct Append {
     pub(crate) result: Value,
     /// The values of the same key at the other replicas at that moment.
@@ -54,7 +56,7 @@ pub(crate) struct Evidence {
     failures: Vec<NodeFailure>,
     appends: BTreeMap<String, Vec<Append>>,
     takeovers: Vec<Takeover>,
-    /// When a client last sent a flush.
+    /// When a client last sent `FLUSHDB`.
     flushed_at: Option<Duration>,
 }
 
@@ -71,8 +73,8 @@ impl Evidence {
         self.flushed_at = Some(now);
     }
 
-    /// Marks the failures from the index `first` on as a power cut, after which the files had the
-    /// keys `synced`.
+    /// Marks the failures from the index `first` on as caused by a power cut. `synced` has the keys
+    /// that were left in the store's files.
     pub(super) fn note_power_cut(&mut self, first: usize, synced: &Keys) {
         for failure in &mut self.failures[first..] {
             failure.synced = Some(synced.clone());
@@ -92,10 +94,13 @@ impl Ring {
         others.filter(move |it| it.token() == self.nodes[node].token() && it.holds_data())
     }
 
-    /// Records a graceful shutdown that still loses data. A classical node without a volume hands
-    /// over no writes when it stops, and the only replica has no peer to hand them to. The operator
-    /// must not roll such a node while it has the last copy of a write. So a roll excuses only
-    /// writes that were too recent for the operator to know about.
+    /// Records a graceful shutdown as a failure, if it still loses data. That happens to nodes
+    /// without a volume. A classical (leaderless) node hands over no writes when it stops, and a
+    /// token's only replica has no peer to hand them to.
+    ///
+    /// The operator must not restart such a node while it has the last copy of a write. So if the
+    /// operator has deleted the pod, only writes that were too recent for it to know about may be
+    /// lost.
     pub(super) fn note_orderly_end(&mut self, node: usize) {
         let pod = &self.nodes[node];
         let is_loss = pod.disk.desired.as_ref().is_some_and(|it| {
@@ -112,8 +117,9 @@ impl Ring {
         }
     }
 
-    /// Records when a node's log began, whether the node has diverged from the other replicas, and
-    /// whether it leads without a majority.
+    /// Records facts from an engine's report that may later explain a lost write: when the node's
+    /// log began, whether the node has diverged from the other replicas, and whether it leads
+    /// without a majority.
     pub(super) fn note_order(&mut self, node: usize, order: Option<&OrderFacts>) {
         let (pod, position) = (&mut self.nodes[node], order.and_then(|it| it.position));
         if order.is_some_and(|it| it.apart || it.needs_copy) {
@@ -133,8 +139,8 @@ impl Ring {
     }
 
     /// Called when a node is about to make a full copy or to stop. Records a failure if the node
-    /// has diverged from its leader, for a cause that prevents a merge. "When no merge is possible"
-    /// in `docs/reference/recovery.md` lists the causes.
+    /// has diverged from its leader, and its writes cannot be merged into the leader's data. "When
+    /// no merge is possible" in `docs/reference/recovery.md` lists the causes.
     pub(super) fn note_end_of_proof(&mut self, node: usize) {
         let (pod, evidence) = (&self.nodes[node], &self.evidence);
         let is_recent = |at: Duration| self.now < at + DIVERGENCE_WINDOW;
@@ -147,11 +153,11 @@ impl Ring {
             // A datacenter that is not the home may discard its diverged writes. See "With a home"
             // in `docs/reference/datacenters.md`.
             || pod.datacenter != self.home;
-        // Use the time at which the pod began to terminate: the operator decided on an earlier
-        // report, and the pod has waited for its merge since then.
+        // Use the time at which the pod began to terminate. The operator decided to delete the pod
+        // before that time, and the pod has only waited for its writes to be merged since then.
         let decided = pod.terminating.unwrap_or(self.now);
-        // A leader does not report itself as diverged, even if no replica can join it. So it also
-        // counts as diverged if all other replicas report that.
+        // Also count this node as diverged if all other replicas report that they have diverged. A
+        // leader never reports that about itself, even if no replica can follow it.
         let others = self.other_holders(node).map(|it| it.apart_at);
         let apart_at = pod.apart_at.max(others.min().flatten());
         if has_cause && apart_at.is_some_and(|it| decided < it + DETECTION_WINDOW) {
@@ -159,8 +165,9 @@ impl Ring {
         }
     }
 
-    /// Whether a node was recently cut off or has led without a majority, and every replica that it
-    /// reaches has started a new log since then. Their logs then have no common entry for a merge.
+    /// Whether a node's writes cannot be merged, because its log has no entry in common with the
+    /// logs of the replicas that it reaches. That is so if the node was recently cut off or has led
+    /// without a majority, and all those replicas have started a new log since then.
     fn reaches_only_restarted(&self, node: usize) -> bool {
         let pod = &self.nodes[node];
         let is_recent = |it: &Duration| self.now < pod.cut_until.max(*it) + DIVERGENCE_WINDOW;
@@ -189,8 +196,9 @@ impl Ring {
         self.note_loss_since(node, Duration::ZERO);
     }
 
-    /// Records the loss of a node that the operator has removed at the time `ordered`. The failure
-    /// is backdated, because the operator has recorded the loss in the status in that same pass.
+    /// Records the failure of a node whose rack the operator has removed at the time `ordered`. The
+    /// failure is backdated to just before that time, because the operator reports the loss in the
+    /// status in that same reconcile.
     pub(super) fn note_removal(&mut self, node: usize, ordered: Duration) {
         self.note_failure(node);
         if let Some(failure) = self.evidence.failures.last_mut() {
@@ -218,13 +226,14 @@ impl Ring {
         self.evidence.failures.push(failure);
     }
 
-    /// Whether a node that is cut off may stop or make a full copy although its writes were not
-    /// merged. See "A pod that leaves" in `docs/reference/recovery.md`. `ordered` is the time of
-    /// the operator's decision.
+    /// Whether a node that is cut off may stop or make a full copy, although no other replica has
+    /// merged its writes. `ordered` is the time at which the operator decided that. See "A pod that
+    /// leaves" in `docs/reference/recovery.md`.
     pub(super) fn has_outlasted_wait(&self, node: usize, ordered: Duration) -> bool {
         let pod = &self.nodes[node];
         let wait = (pod.disk.desired.as_ref()).and_then(|it| it.desired_order()?.wait);
-        // A removed rack gets no merge, even if its network heals while its pods terminate.
+        // Treat a removed rack as still cut off, even if its network heals while its pods
+        // terminate, because no replica merges the writes of a removed rack.
         let is_removed = pod.is_removed() && ordered < pod.cut_until + DETECTION_WINDOW;
         (pod.cut_at.or(pod.parted_at.filter(|_| is_removed))).is_some_and(|cut| {
             pod.is_deleted_by_person

@@ -14,8 +14,8 @@ impl Ring {
         self.network.blocked.insert((from, to));
     }
 
-    /// The connections that one node opens to another are accepted but carry no data, as behind a
-    /// broken proxy.
+    /// Makes the connections that one node opens to another carry no data. They are still accepted,
+    /// as behind a broken proxy.
     pub fn block_dials(&mut self, from: usize, to: usize) {
         self.say(format!(
             "the connections from {} to {} lose their packets",
@@ -123,8 +123,8 @@ impl Ring {
     }
 
     /// Simulates that Kubernetes deletes a pod by force while its machine is only frozen. The
-    /// orphaned pod keeps its connections and its clients, and gets a new node index, which is
-    /// returned. The old index is left without a pod and a volume.
+    /// orphaned pod keeps its connections and its clients. It moves to a new node index, which this
+    /// returns. The old index is left without a pod and a volume.
     pub fn orphan_pod(&mut self, node: usize) -> usize {
         self.freeze(node, Freeze::Pod);
         self.note_failure(node);

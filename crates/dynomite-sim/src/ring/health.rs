@@ -24,7 +24,7 @@ pub(super) struct Checks {
     ping_due: Option<Duration>,
     wire: Option<usize>,
     reply: Vec<u8>,
-    /// The engine's role as it was last written to the transcript.
+    /// The engine's role as it was last logged, so that only changes are logged.
     role: String,
 }
 

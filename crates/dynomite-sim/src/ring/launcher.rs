@@ -1,5 +1,6 @@
-//! The containers of a pod. Each has a *launcher*, the process that starts and stops the store or
-//! the engine at the sidecar's request.
+//! Simulates the containers of a pod. The store's and the engine's container each have a
+//! *launcher*: a parent process that starts and stops the store or the engine at the sidecar's
+//! request.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ const PROCESSES: [ProcessName; 2] = [ProcessName::Store, ProcessName::Engine];
 #[derive(Default)]
 pub(super) struct Launcher {
     runs: bool,
-    /// When a launcher that is down comes back.
+    /// If the container is down, the time at which it restarts.
     back_at: Duration,
     starts: u64,
 }
@@ -165,14 +166,15 @@ impl Ring {
         Some(Event::Process(name, event))
     }
 
-    /// The store gets `SIGTERM`, and writes its files before it exits.
+    /// Stops the store as `SIGTERM` does: the store writes its files, and then exits.
     pub(super) fn stop_store(&mut self, node: usize) -> Option<Event> {
         self.nodes[node].durable_at = self.now;
         self.note_orderly_end(node);
         self.exit(node, ProcessName::Store, "exit status 0")
     }
 
-    /// Makes a process exit, and returns the event with which its launcher reports that.
+    /// Makes the store or the engine exit, and returns the event that reports the exit to the
+    /// sidecar.
     pub(super) fn exit(&mut self, node: usize, name: ProcessName, how: &str) -> Option<Event> {
         self.nodes[node].incarnation(name)?;
         self.end_process(node, name);
@@ -203,7 +205,8 @@ impl Ring {
         }
     }
 
-    /// Kills a process. Its launcher reports the exit to the sidecar.
+    /// Kills the store or the engine, and reports the exit to the sidecar. The container keeps
+    /// running.
     pub fn kill_process(&mut self, node: usize, name: ProcessName) {
         self.say(format!(
             "the {} of {} is killed",
@@ -216,7 +219,8 @@ impl Ring {
         }
     }
 
-    /// Kills a container with its launcher and its process. It stays down for the time `away`.
+    /// Kills the container of the store or the engine. The container stays down for the time
+    /// `away`.
     pub(crate) fn kill_container(&mut self, node: usize, name: ProcessName, away: Duration) {
         self.note_crash(node, name);
         self.end_process(node, name);

@@ -1,8 +1,10 @@
-//! The nodes of a ring, their network and their clients, driven by one queue of timers.
+//! Simulates the nodes of a ring, their network and their clients. One queue of timers drives them
+//! all.
 //!
 //! Each node has a real [`Engine`](dynomite_engine::Engine), a real
-//! [`Lifecycle`](dynomite_lifecycle::Lifecycle) and a model store. The ring does not include
-//! Kubernetes: its caller starts the pods and sends them their desired documents.
+//! [`Lifecycle`](dynomite_lifecycle::Lifecycle) (the sidecar's state machine) and a model store.
+//! The ring does not include Kubernetes or the operator. The caller starts the pods and sends them
+//! their configurations.
 
 mod archiver;
 mod bucket;
@@ -56,26 +58,27 @@ enum Timer {
     StoreTick(usize),
     Sidecar(usize),
     Volume(usize),
-    /// Packets may have arrived at one end of a *wire*, which is a simulated TCP connection.
+    /// Packets may have arrived at one end of a *wire*, which is a simulated TCP connection. The
+    /// fields are the indexes of the wire and of its end.
     Arrival(usize, usize),
-    /// The second attempt to connect a wire.
+    /// The second attempt to open the TCP connection with this index.
     Knock(usize),
-    /// The sidecars open any missing channels to other datacenters.
+    /// The sidecars open any missing replication connections to other datacenters.
     Channels,
 }
 
 /// The maximum durations of the simulated IO, in milliseconds.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Pace {
-    /// A sidecar carries out a command of its lifecycle.
+    /// How long a sidecar takes to execute a command of its state machine.
     pub command: u64,
-    /// A donor's snapshot arrives.
+    /// How long the transfer of a donor's snapshot takes.
     pub copy: u64,
-    /// A store reads its files.
+    /// How long a store takes to load its files.
     pub load: u64,
-    /// A store writes a copy to its files.
+    /// How long a store takes to write a full copy to its files.
     pub rewrite: u64,
-    /// An engine writes to its volume.
+    /// How long an engine's write to its volume takes.
     pub sync: u64,
 }
 
@@ -92,25 +95,26 @@ pub struct Ring {
     pub databases: &'static [u8],
     /// All requests of clients, with their replies.
     pub operations: Vec<Operation>,
-    /// For each history after the first: the index of its first operation, and its start time.
+    /// The start of each history after the first: the index of its first operation, and its time. A
+    /// history is a series of requests that is checked for linearizability on its own.
     history_starts: Vec<(usize, Duration)>,
     pub(crate) evidence: Evidence,
     /// The number of warm-ups that have begun to copy a donor.
     pub copies: usize,
     /// How many of those warm-ups had a donor in another datacenter.
     pub(crate) distant_copies: usize,
-    /// The cutovers of the warm-ups that have finished.
+    /// For each finished warm-up, the details of its switch from the donor's copy to live writes.
     pub commits: Vec<Commit>,
     /// The errors that the model stores have detected.
     pub complaints: Vec<String>,
-    /// The transcript.
+    /// The lines that describe what has happened during the run.
     pub log: Vec<String>,
-    /// The engines' log messages, and the reasons of sidecars and operators, that have occurred in
-    /// this run.
+    /// The log messages of engines, and the reasons that sidecars and operators have reported,
+    /// during this run. They show which code paths the run has reached.
     pub(crate) reached: BTreeSet<String>,
     /// How many elections were won.
     pub(crate) elections: usize,
-    /// The size limit of the engines' logs, if it is lower than the product's default.
+    /// The size limit of the engines' replication logs, if it is lower than the product's default.
     pub(crate) log_bytes: Option<u64>,
     /// Whether the stores have the module Search.
     pub(crate) has_search: bool,
@@ -119,15 +123,16 @@ pub struct Ring {
     /// The token of the first node, whose replicas must hold databases 1 to 15.
     first_group: Option<Token>,
     clients: Vec<Client>,
-    /// For each pair of replicas in different datacenters, the wire of their latest channel.
+    /// For each pair of replicas in different datacenters, the index of their latest replication
+    /// connection.
     channels: BTreeMap<(usize, usize), usize>,
-    /// If true, the operators read link Secrets, and only nodes that have a link can reach another
-    /// datacenter.
+    /// Whether datacenters must be linked through Secrets. If true, a node reaches another
+    /// datacenter only after its operator has read the Secret for that link.
     pub(crate) needs_links: bool,
     /// The datacenter that an administrator has last set as the home.
     pub(crate) home: usize,
-    /// From `DYNOMITE_TEST_TRACE`: 1 prints each line of the transcript immediately, and 2 also
-    /// prints every network message.
+    /// The value of `DYNOMITE_TEST_TRACE`. With 1, each line of `log` is printed immediately. With
+    /// 2, every network message is printed too.
     verbosity: u8,
     queue: BTreeMap<(Duration, u64), Timer>,
     timers: u64,
@@ -187,7 +192,7 @@ impl Ring {
         0..self.nodes.len()
     }
 
-    /// Adds a line to the transcript.
+    /// Adds a line to the log of the run.
     pub fn say(&mut self, line: impl AsRef<str>) {
         let line = format!("{:9.4} {}", self.now.as_secs_f64(), line.as_ref());
         if self.verbosity > 0 {

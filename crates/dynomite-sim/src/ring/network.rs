@@ -1,4 +1,4 @@
-//! The simulated network. A *wire* is a TCP connection, which delivers packets in order and with
+//! Simulates the network. A *wire* is a TCP connection, which delivers packets in order and with
 //! random delays.
 //!
 //! Packets for a frozen process, or across a partition, are held as in TCP: they arrive late,
@@ -69,16 +69,17 @@ pub struct Network {
     pub(crate) lost_at: Option<Duration>,
     /// The pairs of nodes for which all packets from the first to the second are blocked.
     pub(super) blocked: BTreeSet<(usize, usize)>,
-    /// The first node can open connections to the second node, but they carry no data.
+    /// The pairs of nodes for which the first can open connections to the second, but those
+    /// connections carry no data.
     pub(super) dead_dials: BTreeSet<(usize, usize)>,
-    /// The pairs of nodes whose maximum delay is longer than `delay`.
+    /// The maximum delay for each pair of nodes whose link is slower than `delay`.
     pub slow: BTreeMap<(usize, usize), Duration>,
-    /// How often any process has written to a connection.
+    /// The total number of writes to all connections.
     pub messages: usize,
     wires: Vec<Wire>,
     ends: HashMap<(usize, Conn), (usize, usize)>,
-    /// The connection ends whose packets are due, but are held by a partition, a freeze or paused
-    /// reading.
+    /// The connection ends whose packets are due but cannot be delivered, because of a partition, a
+    /// frozen process or paused reading.
     stuck: BTreeSet<(usize, usize)>,
 }
 
@@ -158,7 +159,7 @@ impl Ring {
         }
     }
 
-    /// Opens a connection, and returns its wire.
+    /// Opens a connection, and returns its index.
     pub(super) fn dial(
         &mut self,
         from: (usize, Part),
@@ -170,8 +171,8 @@ impl Ring {
         wire
     }
 
-    /// Connects the feed ports of two engines in different datacenters, as their sidecars do. Each
-    /// engine first receives its greeting.
+    /// Connects two engines in different datacenters for replication, as their sidecars do. Each
+    /// engine first receives its line from `greetings`.
     pub(super) fn splice(&mut self, nodes: [usize; 2], greetings: [Bytes; 2]) -> usize {
         let wire = self.lay_wire((nodes[0], Part::Engine), None, (nodes[1], Part::Engine));
         for (end, greeting) in greetings.into_iter().enumerate() {
@@ -205,13 +206,14 @@ impl Ring {
         wire
     }
 
-    /// One attempt to reach the accepting end of a new wire.
+    /// Makes one attempt to open a new connection, as a TCP SYN does. If the other end is
+    /// unreachable, retries later unless `is_last` is true.
     pub(super) fn knock(&mut self, wire: usize, is_last: bool) {
         let [from, to] = &mut self.network.wires[wire].ends;
         let listens = match to.part {
             Part::Store => self.nodes[to.node].is_exposed(),
-            // A draining engine refuses new connections, except from its own store, which a leader
-            // needs for its handover.
+            // An engine that is shutting down refuses new connections, except from its own store. A
+            // leader needs that connection to hand over its leadership.
             Part::Engine => self.nodes[to.node]
                 .server
                 .as_ref()
@@ -236,7 +238,8 @@ impl Ring {
         }
     }
 
-    /// The latest connection attempt of an engine's link, among the attempts that are still open.
+    /// The newest connection that an engine has open for `link`, its link to a peer or to its
+    /// store.
     pub fn attempt(&self, node: usize, link: LinkId) -> Option<Attempt> {
         let open = self.network.ends.keys().filter_map(|end| match *end {
             (at, Conn::Link(id, attempt)) if (at, id) == (node, link) => Some(attempt),
@@ -300,7 +303,8 @@ impl Ring {
             return;
         }
         let at = self.now + delay;
-        // A packet that would overtake an earlier packet arrives together with it.
+        // Keep the packets in order: a packet that would overtake an earlier packet arrives
+        // together with it.
         let is_last = end.incoming.back().is_none_or(|it| it.0 < at);
         let at = end.incoming.back().map_or(at, |last| last.0.max(at));
         end.incoming.push_back((at, packet));
@@ -309,7 +313,7 @@ impl Ring {
         }
     }
 
-    /// Delivers the packets that are due at one end of a wire.
+    /// Delivers the packets that are due at one end of a connection.
     pub(super) fn arrive(&mut self, wire: usize, to: usize) {
         loop {
             let ends = &self.network.wires[wire].ends;
@@ -350,7 +354,8 @@ impl Ring {
         }
     }
 
-    /// Resumes the delivery of held packets, after a partition or a freeze has ended.
+    /// Resumes the delivery of delayed packets, after a partition has ended or a frozen process
+    /// runs again.
     pub(super) fn release(&mut self) {
         for (wire, end) in std::mem::take(&mut self.network.stuck) {
             let delay = self.random.millis(30);
@@ -460,7 +465,8 @@ impl Ring {
         }
     }
 
-    /// One end closes; the other end learns of it after the last bytes.
+    /// Closes one end of a connection. The other end learns of that after it has received the last
+    /// bytes.
     pub(super) fn hang_up(&mut self, wire: usize, end: usize) {
         self.forget(wire, end);
         self.post(wire, 1 - end, Packet::Closed);
@@ -485,8 +491,9 @@ impl Ring {
             "the connections from {} to {} break",
             self.nodes[from].name, self.nodes[to].name
         ));
-        // This breaks the engine's connection to its own store. That counts as a failure, because
-        // the engine then cannot know which writes the store has executed.
+        // If both nodes are the same, this breaks the engine's connection to its own store. Record
+        // that as a failure, because the engine then cannot know which writes the store has
+        // executed.
         if from == to {
             self.note_failure(from);
         }

@@ -1,4 +1,4 @@
-//! One node: its volume and clock, and the processes of its pod.
+//! Holds the state of one simulated node: its volume, its clock, and the processes of its pod.
 
 use std::time::Duration;
 
@@ -48,17 +48,17 @@ pub struct Node {
     pub(crate) terminating: Option<Duration>,
     /// Whether the sidecar has exited, which it does after the other containers.
     pub exited: bool,
-    /// Whether an administrator has deleted the pod, and not the operator.
+    /// Whether the pod was deleted by an administrator, and not by the operator.
     pub(crate) is_deleted_by_person: bool,
     /// Whether the volume claim is deleted, so that the files are lost with the pod.
     pub(crate) loses_volume: bool,
-    /// When the engine last reported that it has diverged, which means that it cannot join the log
-    /// of another leader.
+    /// When the engine last reported that it has diverged, which means that it cannot follow the
+    /// log of another leader.
     pub(super) apart_at: Option<Duration>,
     /// Since when a network link to or from the node is blocked.
     pub(super) cut_at: Option<Duration>,
-    /// The id of the base data on which the node's log builds, and when the log began or got that
-    /// base.
+    /// The id of the data that the store had when the node's replication log began, and the time at
+    /// which that id last changed.
     pub(super) log_base: (Option<u64>, Duration),
     /// The start and the end of the last period in which the node led without a majority.
     pub(super) led_alone: Option<(Duration, Duration)>,
@@ -71,7 +71,7 @@ pub struct Node {
     pub(super) sidecar: Option<Box<Sidecar>>,
     /// When a sidecar that is down comes back.
     pub(super) sidecar_at: Duration,
-    /// The store's launcher and the engine's launcher.
+    /// The state of the store's container and of the engine's container.
     pub(super) launchers: [Launcher; 2],
     pub(super) server: Option<Box<Server>>,
     pub(super) store: Option<Store>,
@@ -123,12 +123,12 @@ impl Node {
         self.facts().rescale.map_or_default(|it| *it)
     }
 
-    /// The desired state of a rescale, as the node has saved it.
+    /// The operator's instructions for a rescale, as the node has saved them.
     pub fn desired_rescale(&self) -> Option<&DesiredRescale> {
         self.disk.record.rescale.as_ref()
     }
 
-    /// The lifecycle; `None` while the sidecar is down.
+    /// The sidecar's state machine; `None` while the sidecar is down.
     pub fn life(&self) -> Option<&Lifecycle> {
         Some(&self.sidecar.as_ref()?.life)
     }
@@ -179,12 +179,12 @@ impl Node {
         self.is_exposed() && self.engine().map(Engine::state) == Some(RunState::Normal)
     }
 
-    /// The token in the node's desired document.
+    /// The token that the operator has assigned to the node.
     pub(crate) fn token(&self) -> Option<Token> {
         Some(self.disk.desired.as_ref()?.node.token)
     }
 
-    /// Whether the node's desired document tells it to serve.
+    /// Whether the operator has told the node to serve clients.
     pub(crate) fn has_serve_order(&self) -> bool {
         self.disk.desired.as_ref().is_some_and(|it| it.serve)
     }
@@ -193,7 +193,7 @@ impl Node {
         self.life().is_some_and(Lifecycle::is_ready)
     }
 
-    /// The lifecycle's part of the report.
+    /// The part of the node's status report that the sidecar's state machine provides.
     pub fn outline(&self) -> Option<&Outline> {
         Some(&self.sidecar.as_ref()?.outline)
     }
@@ -221,7 +221,7 @@ impl Node {
         distrust.is_some_and(|distrust| Some(distrust.proof_since) == since)
     }
 
-    /// The engine's state and its replication role, as text for the transcript.
+    /// The engine's state and its replication role, as text for the log of the run.
     pub fn role(&self) -> String {
         let facts = self.facts();
         let flags = [

@@ -1,5 +1,6 @@
-//! Which *group* (the replicas of one token) really owns a key. That follows from the latest ring
-//! map that any node of the home has had.
+//! Finds the replica group (the replicas of one token) that really owns a key. The answer comes
+//! from the latest ring map that any node of the home has had. A ring map assigns the ranges of key
+//! hashes to replica groups.
 
 use dynomite_api::Token;
 use dynomite_protocol::hash::Placement;
@@ -16,13 +17,15 @@ fn lists(map: &RingMap, group: Token) -> bool {
 }
 
 impl Ring {
-    /// The latest ring map. `None` until the first rescale begins.
+    /// The latest map from hash ranges to replica groups. `None` until the first rescale begins.
     pub fn map(&self) -> Option<&RingMap> {
         self.map.as_ref()
     }
 
-    /// Updates the latest map. A map of the same epoch may replace it: a power cut can make all
-    /// nodes forget that a move was completed, and they then finish that epoch a second time.
+    /// Updates the latest ring map from the maps of the home's nodes. A map with the same epoch
+    /// (version number) may replace it. That is needed because a power cut can make all nodes
+    /// forget that a key migration was completed, and they then finish that migration a second
+    /// time.
     pub(super) fn note_maps(&mut self) {
         self.first_group = self.first_group.or_else(|| self.nodes.first()?.token());
         let maps = self
@@ -42,7 +45,7 @@ impl Ring {
         }
     }
 
-    /// The id of the group that owns a key.
+    /// The id of the replica group that owns a key.
     pub fn group_of(&self, key: &str) -> Option<Token> {
         if !key_name::split(key).0.is_zero() {
             return self.first_group;
@@ -51,8 +54,8 @@ impl Ring {
         if let Some(map) = &self.map {
             return Some(Token(map.owners.group_of(place).0));
         }
-        // Ignore nodes that their own map does not list. A new ring may shrink before it joins the
-        // home, and the volumes of its removed nodes remain.
+        // Ignore nodes that are missing from their own ring map. A new ring may shrink before it
+        // joins the home, and the volumes of its removed nodes remain.
         let ids = self.nodes.iter().filter_map(|node| {
             let map = node.desired_rescale().map(|it| &it.map);
             node.token()
@@ -61,20 +64,22 @@ impl Ring {
         ids.min_by_key(|id| id.0.wrapping_sub(place.0))
     }
 
-    /// Whether a group owns a range of keys, or holds further databases that the clients use.
+    /// Whether a replica group owns a range of keys, or holds databases other than 0 that the
+    /// clients use.
     pub(crate) fn owns_keys(&self, group: Token) -> bool {
         self.map.as_ref().is_none_or(|it| lists(it, group))
             || (self.databases != [0] && self.first_group == Some(group))
     }
 
-    /// The value of a key, from the first replica of its owning group that has the key.
+    /// The value of a key, from the first of the key's replicas that has it.
     pub fn item(&self, key: &str) -> Option<&Item> {
         let group = self.group_of(key);
         let mut replicas = self.nodes.iter().filter(|it| it.token() == group);
         replicas.find_map(|it| it.keys().get(key))
     }
 
-    /// Fails if a store has a key of another group, or a temporary key that a move has left behind.
+    /// Fails if a store has a key that another replica group owns, or a temporary key that a key
+    /// migration has left behind.
     pub fn check_no_foreign_key(&self) -> Result<(), String> {
         for node in &self.nodes {
             let is_foreign = |key: &&String| {

@@ -1,5 +1,5 @@
-//! Simulates the server process around an engine: its configuration, its seeds provider, its admin
-//! port and its shutdown.
+//! Simulates the server process around an engine: its configuration, its polling of the sidecar for
+//! the list of peers, its admin port and its shutdown.
 
 use std::time::Duration;
 
@@ -26,15 +26,15 @@ use crate::mutation::Without;
 use crate::store::FEED_PORT;
 use crate::time::{ms, unix_millis};
 
-/// How often an engine reads its seeds.
+/// How often an engine asks its sidecar for its seeds (the list of peers).
 const SEEDS_INTERVAL: Duration = ms(1000);
-/// How often an engine reads its seeds during a rescale.
+/// How often an engine asks its sidecar for its seeds during a rescale.
 const SEEDS_INTERVAL_WITH_TASK: Duration = ms(250);
 /// For this long after its last contact with the operator, a sidecar prefers the peer addresses
 /// from the operator to those from DNS.
 const OPERATOR_ADDRESS_TTL: Duration = ms(30_000);
-/// If a terminating pod cannot get its writes merged for this long, that counts as a network
-/// failure, which excuses their loss.
+/// How long a terminating pod may wait in vain for a replica to merge its unreplicated writes.
+/// After this time, the checks blame the network, and allow the loss of those writes.
 const MERGE_TIMEOUT: Duration = ms(29_000);
 
 const STATES: [(EngineState, RunState); 4] = [
@@ -49,18 +49,18 @@ pub(super) struct Server {
     pub(super) incarnation: String,
     pub(super) backlog: Backlog,
     pub(super) volume_jobs: Vec<VolumeJob>,
-    /// Whether the engine was told that its volume fails.
+    /// Whether the engine was told that its volume has IO errors.
     pub(super) knows_failure: bool,
     pub(super) started: Duration,
     seeds_at: Duration,
-    /// The time of a tick that an idle engine has postponed.
+    /// If the engine was idle and has postponed a timer tick, the time at which that tick was due.
     postponed_tick: Option<Duration>,
     provided: Option<Provided>,
     /// After `SIGTERM`: the deadline at which the engine exits even with open requests.
     stop_by: Option<Duration>,
 }
 
-/// An answer of the seeds provider.
+/// What a sidecar returns when its engine asks for the list of peers.
 #[derive(Clone, PartialEq)]
 struct Provided {
     seeds: Vec<Seed>,
@@ -69,13 +69,14 @@ struct Provided {
     rescale: Option<DesiredRescale>,
 }
 
-/// The cutover of a warm-up, at which an engine stops copying its donor and applies live writes.
+/// The details of a warm-up's cutover, at which a node stops copying its donor and applies live
+/// writes.
 pub struct Commit {
     /// What happened to the live writes that the engine had buffered during the copy.
     pub held: Committed,
-    /// The writes in the copy.
+    /// Which writes the donor's copy contained.
     pub donor: Received,
-    /// The writes in the copy, together with the buffered writes.
+    /// Which writes the node had afterwards: those in the copy, and the buffered writes.
     pub own: Received,
 }
 
@@ -152,13 +153,13 @@ impl Ring {
         self.read_seeds(node);
     }
 
-    /// The engine gets `SIGTERM`.
+    /// Simulates `SIGTERM` for the engine, which then has the time `grace` to finish its requests.
     pub(super) fn stop_server(&mut self, node: usize, grace: Duration) {
-        // Record whether this shutdown excuses lost writes. See "A pod that leaves" in
-        // `docs/reference/recovery.md`.
+        // Record this shutdown as a failure if the manual allows it to lose writes. See "A pod that
+        // leaves" in `docs/reference/recovery.md`.
         let since = self.nodes[node].terminating;
-        // No replica merges the writes of a removed rack. So its pod does not wait for a merge, and
-        // only the operator's wait counts.
+        // No replica merges the writes of a removed rack, so its pod does not wait for that. Only
+        // the time that the operator has waited before removing the rack counts.
         let is_removed = self.nodes[node].is_removed();
         let has_waited = |since| {
             since + MERGE_TIMEOUT <= self.now
@@ -185,7 +186,8 @@ impl Ring {
             .stop_by
             .is_some_and(|end| self.now >= end || server.engine.is_drained())
         {
-            // The real server also finishes its writes to the volume before it exits.
+            // Finish the pending writes to the volume first, as the real server does before it
+            // exits.
             self.end_volume_jobs(node);
             if let Some(event) = self.exit(node, ProcessName::Engine, "exit status 0") {
                 self.tell(node, event);
@@ -213,7 +215,7 @@ impl Ring {
         });
     }
 
-    /// The time by the clocks of a node's engine.
+    /// The current time as a node's engine sees it: its uptime, and its machine's wall clock.
     pub fn clock(&self, node: usize) -> Now {
         let node = &self.nodes[node];
         let started = node.server.as_ref().map_or(self.now, |it| it.started);
@@ -246,7 +248,7 @@ impl Ring {
         Some(result)
     }
 
-    /// The engine asks its sidecar for the peers.
+    /// Makes the engine ask its sidecar for the list of peers, and applies any changes.
     pub fn read_seeds(&mut self, node: usize) {
         let (Some(provided), Some(server)) = (self.provide(node), &mut self.nodes[node].server)
         else {
@@ -345,7 +347,7 @@ impl Ring {
         outcome.ok_or("the engine is down")?
     }
 
-    /// What a sidecar reads from `/info`.
+    /// The engine's state, as a sidecar reads it from `/info` on the engine's admin port.
     pub(super) fn engine_sight(&self, node: usize, ping: PingAnswer) -> Option<EngineInfo> {
         let (engine, now) = (self.nodes[node].engine()?, self.clock(node));
         let report = engine.report();
@@ -379,8 +381,8 @@ impl Ring {
     }
 }
 
-/// The replies with which a store that has the Search module greets its engine. An engine knows all
-/// other commands of the model store without a greeting.
+/// The replies that a store with the Search module gives when its engine connects and asks for its
+/// commands and settings. The engine knows all other commands of the model store without asking.
 fn greeting_with_search() -> Greeting {
     let names = ["getex", "lmpop", "ft.create", "ft.dropindex"];
     let described = names.map(|it| {

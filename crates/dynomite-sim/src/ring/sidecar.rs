@@ -1,5 +1,5 @@
-//! Simulates the sidecar's IO. It executes what the real lifecycle decides, and decides nothing
-//! itself.
+//! Simulates the sidecar's IO. The sidecar's real state machine (the lifecycle) makes all
+//! decisions, and this module only executes them.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -26,7 +26,8 @@ use crate::time::{ms, shown};
 
 pub(super) struct Sidecar {
     pub(super) life: Lifecycle,
-    /// The lifecycle's part of the node's report, as of its last effect or health check.
+    /// The part of the node's status report that the state machine provides. It is updated after
+    /// each action or health check.
     pub(super) outline: Outline,
     pub(super) checks: Checks,
     pub(super) tunnel: Tunnel,
@@ -39,9 +40,9 @@ pub(super) struct Sidecar {
     /// The offset of the sidecar's clock, in milliseconds. A sidecar reads the wall clock once at
     /// its start, and then uses a monotonic clock.
     pub(super) clock_ms: i64,
-    /// Identifies the desired document that the sidecar has.
+    /// Identifies the version of the configuration that the sidecar has got from the operator.
     mark: Option<DesiredMark>,
-    /// Since when the node is in its phase.
+    /// The time at which the node entered its current phase.
     since: Timestamp,
     /// The IO operations in progress, each with the earliest time at which it completes.
     tasks: Vec<(Duration, Task)>,
@@ -51,7 +52,7 @@ pub(super) struct Sidecar {
 pub(super) enum Task {
     Command(CommandId, Command),
     Save(Box<Record>),
-    /// Another node's answer is on its way.
+    /// An answer from another node, which is delivered to the state machine after a delay.
     Answer(Box<Event>),
 }
 
@@ -85,7 +86,8 @@ impl Ring {
         self.tell(node, Event::Tick);
     }
 
-    /// The sidecar crashes. Its unsaved record is lost, and the processes keep running.
+    /// Crashes the sidecar for the time `away`. Its unsaved state is lost, and the store and the
+    /// engine keep running.
     pub fn crash_sidecar(&mut self, node: usize, away: Duration) {
         self.say(format!("the sidecar of {} crashes", self.nodes[node].name));
         self.close_all(node, Part::Sidecar);
@@ -101,8 +103,8 @@ impl Ring {
         self.nodes[node].sidecar.as_deref_mut()
     }
 
-    /// Passes an event to the lifecycle, followed by any events that the resulting effects cause
-    /// immediately.
+    /// Passes an event to the sidecar's state machine, and executes the resulting actions. Events
+    /// that those actions cause immediately are passed on too.
     pub fn tell(&mut self, node: usize, event: Event) {
         let mut is_news = matches!(event, Event::Tick);
         let mut events = VecDeque::from([event]);
@@ -161,7 +163,8 @@ impl Ring {
             NodeEffect::EndProviding => self.sidecar(node)?.tunnel.provide(None),
             NodeEffect::OpenStream => self.sidecar(node)?.tunnel.open(),
             NodeEffect::Save(record) => self.begin(node, Task::Save(record)),
-            // The real sidecar also executes these commands synchronously.
+            // Execute these commands at once, because the real sidecar executes them synchronously
+            // too.
             NodeEffect::Command(
                 id,
                 command @ (Command::Expose | Command::PauseStream | Command::KeepFiles),
@@ -220,8 +223,8 @@ impl Ring {
             match task {
                 Task::Save(record) => self.nodes[node].disk.record = *record,
                 Task::Answer(event) => self.tell(node, *event),
-                // Delay the command. A slow store still has earlier writes of the engine in its
-                // sockets, and executes those first.
+                // Delay the start of the copy while the store is slow. The store still has earlier
+                // writes of the engine in its sockets, and executes those first.
                 Task::Command(_, Command::CopyDonor)
                     if let Some(stall) = self.stall(node, Part::Store) =>
                 {
@@ -247,8 +250,8 @@ impl Ring {
         self.compare(node);
     }
 
-    /// Executes a command of the lifecycle. Returns the resulting event, or `None` if that event
-    /// comes later.
+    /// Executes a command of the sidecar's state machine. Returns the resulting event, or `None` if
+    /// that event comes later.
     fn obey(&mut self, node: usize, id: CommandId, command: Command) -> Option<Event> {
         let pod = &mut self.nodes[node];
         let outcome = match command {
@@ -315,14 +318,15 @@ impl Ring {
                 self.with_store(node, |store| store.configure(name, value));
                 return Ok(());
             }
-            // The model store has no scripts.
+            // Ignore the other commands, such as killing a script, which the model store does not
+            // have.
             _ => return Ok(()),
         }
         self.close_stream(node);
         Ok(())
     }
 
-    /// Accepts or rejects a desired document, as a real sidecar does.
+    /// Accepts or rejects a configuration from the operator, as a real sidecar does.
     pub fn assign(&mut self, node: usize, mut given: NodeDesired) -> Result<(), DesiredRefusal> {
         let pod = &mut self.nodes[node];
         if self.without != Without::OrderOfDocuments {
@@ -346,7 +350,7 @@ impl Ring {
         Ok(())
     }
 
-    /// The report that the operator gets; `None` while no sidecar listens.
+    /// The node's status report as the operator gets it; `None` while the sidecar does not answer.
     pub(crate) fn node_report(&mut self, node: usize) -> Option<NodeReport> {
         let mut report = self.own_report(node)?;
         self.nodes[node].sidecar.as_mut()?.heard_at = Some(self.now);
@@ -357,7 +361,8 @@ impl Ring {
         Some(report)
     }
 
-    /// The report that a sidecar gives to any caller.
+    /// The node's status report as any caller gets it. Unlike `node_report`, this does not count as
+    /// contact with the operator.
     pub(super) fn own_report(&self, node: usize) -> Option<NodeReport> {
         if self.is_frozen(node, Part::Sidecar) {
             return None;

@@ -1,4 +1,4 @@
-//! Nodes that run, but twenty times slower.
+//! Simulates nodes that still run, but twenty times slower.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ pub enum Slowdown {
     /// The store is starved of CPU for so long that it looks as if it were executing a slow
     /// request.
     StarvedStore,
-    /// The store runs for 2 ms between syncs of 38 ms.
+    /// The store has a slow disk: it runs for 2 ms, and then blocks in a sync for 38 ms.
     Disk,
     /// All messages to and from other nodes take longer.
     Network,

@@ -1,6 +1,6 @@
 //! Simulates a sidecar's part in a backup. The sidecar waits until its store has the writes that
-//! the other replicas have committed, takes a snapshot, and records the snapshot's position in the
-//! log.
+//! the other replicas have committed. It then takes a snapshot, and records the snapshot's position
+//! in the replicated log.
 
 use std::time::Duration;
 
@@ -20,17 +20,18 @@ use crate::store::Keys;
 use crate::time::shown;
 
 const SNAPSHOT_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
-/// This many attempts fail if the snapshot has no log position. Later attempts succeed without a
-/// position.
+/// How many attempts at a snapshot insist on knowing its position in the replicated log. Later
+/// attempts succeed without a position.
 const INSISTS: u32 = 2;
 
 pub(super) struct SnapshotJob {
     pub(super) report: SnapshotReport,
     deadline: Duration,
-    /// The last entry that any replica had committed when the snapshot was requested.
+    /// The last log entry that any replica had committed when the snapshot was requested. The
+    /// snapshot must include this entry.
     awaited: Option<LogIndex>,
-    /// The snapshot's keys, their applied log position, and the time at which their upload
-    /// finishes.
+    /// Once the snapshot is taken: its keys, the last log entry that they include, and the time at
+    /// which the upload finishes.
     taken: Option<(Keys, Option<Cursor>, Duration)>,
 }
 
@@ -53,7 +54,7 @@ fn own_order(pod: &Node) -> Option<(&NodeDesired, &SnapshotOrder)> {
     ))
 }
 
-/// The token at which the node's range ends; `None` while the range changes.
+/// The token at which the node's range of key hashes ends; `None` while a rescale moves keys.
 fn range_end(desired: &NodeDesired) -> Option<Token> {
     let group = Token(desired.node.token.0);
     desired.rescale.as_ref().map_or(Some(group), |rescale| {
@@ -63,9 +64,9 @@ fn range_end(desired: &NodeDesired) -> Option<Token> {
 }
 
 impl Ring {
-    /// Advances the snapshot that the desired document asks for. If a sidecar finds such a request
-    /// when it starts (`is_start`), an earlier sidecar has begun that snapshot, so it is reported
-    /// as interrupted.
+    /// Advances the snapshot that the operator has requested for a backup. `is_start` is true when
+    /// the sidecar has just started. A request that already exists then was begun by an earlier
+    /// sidecar, so this reports it as interrupted.
     pub(super) fn take_snapshot(&mut self, node: usize, is_start: bool) {
         let held = self.sidecar(node).and_then(|it| it.snapshot.take());
         let Some((desired, order)) =
@@ -175,8 +176,8 @@ impl Ring {
         Some(SnapshotState::Done { entry })
     }
 
-    /// The store's exact applied log position, if the newest chain of the archive continues from
-    /// that position.
+    /// The exact log position that the store has applied. `None` unless the newest archived log of
+    /// this token can be replayed from that position.
     fn position_in_chain(&self, node: usize, desired: &NodeDesired) -> Option<Cursor> {
         let applied_position = self.nodes[node]
             .store
@@ -198,8 +199,8 @@ impl Ring {
     }
 }
 
-/// The first timestamp in the backlog after `cursor`. Its presence shows that the entry at `cursor`
-/// is committed.
+/// The first timestamp that the engine's replication backlog has after the log position `cursor`.
+/// Such a timestamp shows that the entry at `cursor` is committed.
 fn time_after(pod: &Node, cursor: Cursor) -> Option<Timestamp> {
     let Ok(Continuation::Entries(entries)) = pod.disk.backlog_reader().after(cursor) else {
         return None;

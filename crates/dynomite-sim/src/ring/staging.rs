@@ -1,5 +1,5 @@
-//! The data that a sidecar stages for a restore: the downloaded keys, and the store's previous keys
-//! for a rollback.
+//! Simulates how a sidecar prepares a restore. The sidecar downloads (*stages*) the backup's keys,
+//! and saves the store's previous keys for a rollback.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ pub(super) struct Staging {
     keys: Keys,
 }
 
-/// The number of keys, and how many of them expire.
+/// The number of keys, and how many of them have a TTL.
 fn counts(keys: &Keys) -> (u64, u64) {
     (
         keys.len() as u64,
@@ -125,8 +125,8 @@ impl Ring {
         self.begin(node, super::sidecar::Task::Answer(Box::new(saved)));
     }
 
-    /// Makes the tunnel send the staged or the previous data to the store, as if it came from a
-    /// donor.
+    /// Makes the sidecar send data to its store as if it came from a donor. `which` chooses between
+    /// the downloaded backup and the data from before the restore.
     pub(super) fn provide_data(&mut self, node: usize, which: WhichData) -> Option<Provided> {
         let history = format!("{:040x}", self.random.below(u64::MAX));
         let pod = &mut self.nodes[node];

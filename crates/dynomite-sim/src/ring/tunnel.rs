@@ -1,5 +1,6 @@
-//! The tunnel between two sidecars in a warm-up. It carries the donor's snapshot, its replication
-//! stream, and its *cuts*: the points in that stream at which a copy can end.
+//! Simulates the *tunnel*, the connection between two sidecars in a warm-up. It carries the donor's
+//! snapshot, its replication stream, and its *cuts*. A cut is an offset in that stream at which the
+//! node can stop copying and switch to live writes.
 
 use std::time::Duration;
 
@@ -31,8 +32,8 @@ pub(super) struct Tunnel {
     limit: Option<usize>,
     /// The number of full copies that have begun.
     copies: u64,
-    /// A pending request for a cut: the donor, the cut's id, and the command that waits for the
-    /// cut.
+    /// A pending request for a cut: the index of the donor, the cut's id, and the sidecar's command
+    /// that waits for the answer.
     cut: Option<(usize, CutId, CommandId)>,
 }
 
@@ -56,9 +57,9 @@ impl Tunnel {
 }
 
 impl Ring {
-    /// The donor that a node's lifecycle has chosen, if it is reachable and agrees to be copied. A
-    /// stream that is already running from the node `streaming` continues for as long as that donor
-    /// is proven.
+    /// The index of the donor that a node has chosen. Fails unless that donor is reachable and
+    /// agrees to be copied. If `streaming` is that donor, the copy is already running, and may
+    /// continue for as long as the donor has its proof.
     fn reach_donor(&self, node: usize, streaming: Option<usize>) -> Result<usize, String> {
         let life = self.nodes[node].life();
         let chosen = life.and_then(|it| it.donor().zip(it.desired()));
@@ -105,13 +106,14 @@ impl Ring {
         })
     }
 
-    /// In a classical ring, the reports of the donors that a node can reach.
+    /// The status reports of the donors that a node can reach. Only a ring that runs without
+    /// leaders needs them.
     fn donor_reports(&self, node: usize) -> Vec<NodeReport> {
         let life = self.nodes[node].life();
         let desired = life.and_then(Lifecycle::desired);
         let asks = self.without != Without::DonorWrites;
-        // Include the chosen donor even if it was removed from the desired document after the
-        // attempt began.
+        // Include the chosen donor even if the operator has removed it from the node's list of
+        // donors since the warm-up began.
         let chosen = life.and_then(Lifecycle::donor);
         let donor = chosen.and_then(|it| self.find_donor(node, it));
         let lacks_log = donor.is_some_and(|it| self.nodes[it].facts().position.is_none());
@@ -126,8 +128,8 @@ impl Ring {
             .collect()
     }
 
-    /// A node's report. If the node is proven, the report has up-to-date facts about the writes
-    /// that it has received.
+    /// A node's status report. If the node has a proof, the report says which writes the node has
+    /// received up to this moment.
     fn current_report(&self, node: usize) -> Option<NodeReport> {
         let (pod, mut report) = (&self.nodes[node], self.own_report(node)?);
         let answers = pod.life()?.donates() && !self.is_frozen(node, Part::Engine);
@@ -143,8 +145,7 @@ impl Ring {
         }
     }
 
-    /// If a node's store replicates through the tunnel, forwards the donor's next data to that
-    /// store.
+    /// If a node's store is replicating from a donor, forwards the donor's next data to that store.
     pub(super) fn relay(&mut self, node: usize) {
         if !self.nodes[node]
             .store
@@ -286,13 +287,14 @@ impl Ring {
         if let Some(sidecar) = self.sidecar(node) {
             sidecar.tunnel.cut = Some((donor, id, command));
         }
-        // Process the engine's outputs only now. They may already contain the cut, so the waiting
-        // command must be recorded first.
+        // Process the outputs of the donor's engine only now, after the waiting command is
+        // recorded. The outputs may already contain the answer to that command.
         self.with_engine(donor, |_, _| ());
         Ok(())
     }
 
-    /// Passes a donor's cut to the sidecar that has asked for it.
+    /// Passes a donor's cut (the replication offset at which a copy can end) to the sidecar that
+    /// has asked for it.
     pub(super) fn hand_cut(&mut self, donor: usize, id: CutId, cut: Result<Box<Cut>, CutRefused>) {
         let waiting = self.all().find_map(|node| {
             let asked = &mut self.sidecar(node)?.tunnel.cut;

@@ -1,4 +1,5 @@
-//! A node's data volume: what its processes write there, and what a power cut leaves of it.
+//! Simulates a node's data volume: what the node's processes write there, and what survives a power
+//! cut.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,17 +18,17 @@ const SAVE_BACKOFF: Duration = Duration::from_secs(1);
 /// The content of a node's data volume.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
-    /// The last desired document.
+    /// The last configuration from the operator.
     pub desired: Option<NodeDesired>,
-    /// The sidecar's record.
+    /// The sidecar's saved state, which includes the node's proof.
     pub record: Record,
     /// The store's files, as of the store's last exit or full copy.
     pub files: StoreFiles,
     /// The store's files that were last moved aside before a full copy.
     pub kept: Option<StoreFiles>,
-    /// The keys from before a restore.
+    /// The keys from before a restore, which are kept for a rollback.
     pub previous: Option<Keys>,
-    /// The engine's files.
+    /// The engine's file with its Raft hard state, such as its vote.
     pub hard_state: Vec<u8>,
     pub backlog: BTreeMap<String, Vec<u8>>,
     /// Whether the engine can neither read nor write its files.
@@ -60,8 +61,8 @@ impl Ring {
                 failure: fails.then(|| "Input/output error".to_owned()),
             })
         });
-        // While the disk fails, a job that saves the hard state stays queued, because the real
-        // server keeps retrying it.
+        // While the disk fails, keep a job that saves the Raft hard state in the queue, because the
+        // real server keeps retrying it.
         let is_due = |job: &mut VolumeJob| !fails || matches!(job, VolumeJob::Backlog(_));
         let mut no_files = BTreeMap::new();
         let events = server
@@ -100,14 +101,15 @@ impl Ring {
         }
     }
 
-    /// Makes the store stop in the middle of its next large write, so that a power cut leaves its
-    /// files torn at that point.
+    /// Makes the store stop in the middle of its next large write, so that a power cut leaves that
+    /// write incomplete in its files.
     pub(crate) fn tear_large_write(&mut self, node: usize) {
         self.with_store(node, |store| store.stops_in_large_write = true);
     }
 
-    /// Cuts the machine's power. The store's files revert to `synced`, and the backlog is truncated
-    /// in the middle of a record. A hard state that was being written ends up old, new or torn.
+    /// Cuts the machine's power. The store's files revert to `synced`, and the engine's replication
+    /// backlog is truncated in the middle of an entry. If the Raft hard state was being written, it
+    /// ends up old, new or half written.
     pub fn cut_power(&mut self, node: usize, synced: StoreFiles) {
         self.say(format!("{} loses its power", self.nodes[node].name));
         let jobs = self.nodes[node]

@@ -1,4 +1,5 @@
-//! Scenarios in which a ring is created, changed, held or stopped on purpose.
+//! Scenarios that test planned operations: creating a ring, changing it, taking it out of service,
+//! and stopping its processes.
 
 use dynomite_api::crd::{RestorePhase, WriteOrder};
 use dynomite_lifecycle::{ProcessCall, ProcessName};
@@ -25,8 +26,9 @@ pub(super) fn provision(world: &mut World) -> Result<(), String> {
     world.settle()
 }
 
-/// A node of a new ring is allowed to bootstrap, but its store starts so late that the other nodes
-/// may have begun serving without it. The operator may be unable to reach the node meanwhile.
+/// Tests a new ring in which one node's store starts very late. The node is allowed to start empty,
+/// but the other nodes may have begun serving without it. The operator may be unable to reach the
+/// node meanwhile.
 fn late_node(world: &mut World) -> Result<(), String> {
     let names: Vec<String> = world.declared().into_iter().collect();
     let Some(name) = world.random.pick(&names).cloned() else {
@@ -74,8 +76,9 @@ pub(super) fn calm_roll(world: &mut World) -> Result<(), String> {
     Ok(())
 }
 
-/// The ring is held out of service, as for a restore. No node may answer reads, even when processes
-/// die. After the release, a node that has kept its data must not copy a donor.
+/// Tests a ring that the operator takes out of service, as for a restore. No node may answer reads,
+/// even when processes die. When the ring serves again, a node that has kept its data must not copy
+/// a donor.
 pub(super) fn held_ring(world: &mut World) -> Result<(), String> {
     world.settle()?;
     world.hold(Some(RestorePhase::Holding));
@@ -166,7 +169,8 @@ pub(super) fn stopped_by_hand(world: &mut World) -> Result<(), String> {
     world.settle_with_a_person()
 }
 
-/// The ring switches between leaders and the classical mode under load, and must lose nothing.
+/// Tests that a ring under load loses nothing when it switches between leaders and the classical
+/// (leaderless) mode.
 pub(super) fn order_switch(world: &mut World) -> Result<(), String> {
     world.settle()?;
     for classical in [!world.config.classical, world.config.classical] {
@@ -177,8 +181,8 @@ pub(super) fn order_switch(world: &mut World) -> Result<(), String> {
             WriteOrder::One
         };
         world.pause_races();
-        // Stop the appends, because a classical ring guarantees nothing for a key with concurrent
-        // writers.
+        // Stop appending to shared lists and streams, because a leaderless ring guarantees nothing
+        // for a key with concurrent writers.
         world.application.sequences = None;
         world.edit(|spec| spec.consistency.order = Some(order));
         world.until("the engines follow the spec", SETTLE_TIMEOUT_MS, |world| {
@@ -189,8 +193,8 @@ pub(super) fn order_switch(world: &mut World) -> Result<(), String> {
     Ok(())
 }
 
-/// A ring of one rack moves to another rack several times, and finally back to its first rack. The
-/// volumes of that rack still hold outdated desired documents.
+/// Tests a ring of one rack that moves to another rack several times, and finally back to its first
+/// rack. The volumes of the first rack then still hold outdated configurations.
 pub(super) fn rack_returns(world: &mut World) -> Result<(), String> {
     world.settle()?;
     for rack in ["b", "c", "a"] {
@@ -201,7 +205,7 @@ pub(super) fn rack_returns(world: &mut World) -> Result<(), String> {
 }
 
 /// A rack is cut off from the other racks, while its connections stay open. Then the spec makes it
-/// the only rack. The other racks must not be removed until this rack has their writes.
+/// the only rack. Tests that the other racks are not removed until this rack has their writes.
 pub(super) fn silent_rack(world: &mut World) -> Result<(), String> {
     world.settle()?;
     world.cut_rack("c");

@@ -8,8 +8,8 @@ use crate::mutation::Without;
 use crate::ring::{Node, Reply, SEVERAL_DATABASES};
 use crate::world::{World, WorldConfig, defaults};
 
-/// The scenarios that are rerun with several databases. Consecutive seeds cycle through them, so
-/// only a long run reaches all of them.
+/// The scenarios that are rerun with several databases. Each seed runs one of them in turn, so it
+/// takes several seeds to cover all of them.
 const REPLAYED: [Scenario; 7] = [
     Scenario::TroubledSwitchover,
     Scenario::RescaleTroubles,
@@ -48,8 +48,8 @@ pub(super) fn configure(scenario: Scenario, config: &mut WorldConfig) {
     }
 }
 
-/// Clients use only database 3. Any code that counted only the keys of database 0 would mistake the
-/// nodes for empty.
+/// Tests outages and rescales while clients use only database 3. Any code that counted only the
+/// keys of database 0 would mistake the nodes for empty.
 pub(super) fn only_database_3(world: &mut World) -> Result<(), String> {
     let write_every = world.config.write_every;
     total_outage::all_deleted(world)?;
@@ -92,8 +92,8 @@ pub(super) fn after_upgrade(world: &mut World) -> Result<(), String> {
     check(world.nodes().all(|it| !it.is_earlier_release), || {
         "the databases begin beside a node of an earlier release".to_owned()
     })?;
-    // Every scenario ends with a load in which no request may fail. Make that load use the new
-    // databases.
+    // Make clients use the new databases from now on. That tests them, because every scenario ends
+    // with a period of load in which no request may fail.
     world.ring.databases = SEVERAL_DATABASES;
     world.settle()
 }

@@ -1,5 +1,5 @@
-//! Power cuts in a durable ring. No write may be lost, and an administrator intervenes only when
-//! two volumes are gone.
+//! Tests power cuts in a durable ring, which has `durability: Disk` and syncs every write. No write
+//! may be lost. An administrator intervenes only when two volumes are gone.
 
 use dynomite_api::contract::OrderRole;
 use dynomite_api::crd::Durability;
@@ -55,7 +55,8 @@ const UPSETS: [Play; 6] = [
     },
 ];
 
-/// The number of simulation steps after a disturbance at which [`every_step`] may cut the power.
+/// The range of delays between a disturbance and the power cut in [`every_step`], in simulation
+/// steps.
 const STEPS: u64 = 200;
 
 #[derive(Clone, Copy)]
@@ -77,7 +78,8 @@ pub fn seeds_of_durable_trouble(name: &str) -> impl Iterator<Item = u64> {
     (index.expect("a trouble of that name") as u64..).step_by(TROUBLES.len())
 }
 
-/// Runs one of the durable scenarios. With an even seed, the machines' clocks differ.
+/// Runs one of the scenarios for rings with `durability: Disk`. With an even seed, the machines'
+/// clocks differ.
 pub(super) fn play(scenario: Scenario, seed: u64, world: &mut World) -> Result<(), String> {
     world.config.skews_clocks = seed.is_multiple_of(2);
     match scenario {
@@ -118,8 +120,8 @@ fn one_trouble(world: &mut World, seed: u64) -> Result<(), String> {
     let index = usize::try_from(seed % TROUBLES.len() as u64).expect("a small number");
     let (name, play) = TROUBLES[index];
     world.say(format!("the trouble: {name}"));
-    // Use a short wait, after which a ring that is not durable would continue without a missing
-    // replica during these runs.
+    // Use a short `waitSeconds`, so that it expires during the run. A ring without `durability:
+    // Disk` would then continue without a missing replica, but this ring must not.
     world.edit(|spec| spec.recovery.wait_seconds = 10);
     let roles = world.cast()?;
     play(world, roles)
@@ -135,8 +137,8 @@ fn every_step(world: &mut World, seed: u64) -> Result<(), String> {
         // every delay still occurs.
         world.steps((seed % STEPS * 13 + round * 3) % STEPS * STEP_MS)?;
         world.ring.run(ms(world.random.below(STEP_MS)));
-        // Lose a volume only if both other replicas are durable. While a replica recovers, losing a
-        // volume would be a second fault.
+        // Lose a volume only if both other replicas have all their writes on disk. While a replica
+        // recovers, losing a volume would be a second fault.
         let is_spare = |node: &usize| {
             let mut others = world.own().filter(|it| it != node);
             others
@@ -152,8 +154,8 @@ fn every_step(world: &mut World, seed: u64) -> Result<(), String> {
 }
 
 /// The two replicas with the latest writes lose power, and one of them also loses its volume. The
-/// third replica is behind, and keeps running. The record on the surviving volume forbids a resume,
-/// so that replica would normally make a full copy.
+/// third replica is behind, and keeps running. The sidecar's state on the surviving volume forbids
+/// resuming from its files, so the replica with that volume would normally make a full copy.
 fn survivor_behind(world: &mut World, roles: Roles) -> Result<(), String> {
     let holders = [roles.leader, roles.ahead];
     let lost = world.random.choose(&holders);
@@ -294,8 +296,8 @@ impl World {
                 pod.disk.files.clone()
             };
             self.ring.cut_power(node, synced);
-            // If a zone stays down, do not tear the hard state. A torn hard state makes a volume
-            // unusable, and the ring can spare only one volume.
+            // If a zone stays down, keep the Raft hard state intact. A half-written hard state
+            // makes a volume unusable, and the ring can spare only one volume.
             if away.is_some() {
                 self.ring.nodes[node].disk.hard_state = hard_state;
             }
@@ -313,7 +315,8 @@ impl World {
     /// Checks that a majority comes back with all acknowledged writes. Only then does the `lost`
     /// replica get a new volume.
     fn recovers(&mut self, lost: Option<usize>) -> Result<(), String> {
-        // First let the replies in flight reach their clients, so that the ledger has those writes.
+        // First let the replies in flight reach their clients, so that those writes count as
+        // acknowledged.
         self.steps(100)?;
         let before = self.now;
         self.until("a majority is back", 90_000, |it| {

@@ -1,4 +1,4 @@
-//! The building blocks of scenarios: faults, and the actions of an administrator.
+//! Provides the building blocks of scenarios: faults, and the actions of an administrator.
 
 use dynomite_api::annotations::{ANNOTATION_ACCEPT_LOSS, ANNOTATION_REPLACE};
 use dynomite_api::contract::ConsistencyLevel;
@@ -15,8 +15,8 @@ use crate::time::{moment, ms};
 use crate::world::{DATACENTERS, RACKS, World};
 
 impl World {
-    /// An administrator accepts the data of the replica that the status proposes after a token has
-    /// lost all its proven replicas.
+    /// Acts as the administrator when no replica of a token has a proof. The status then proposes a
+    /// replica, and this allows that replica to serve its data.
     pub(crate) fn accept_proposals(&mut self) {
         let waits = self.operator.last.waits.iter();
         let proposals = waits.filter_map(|waiting| match &waiting.wait {
@@ -159,7 +159,8 @@ impl World {
         }
     }
 
-    /// Creates a restore in a phase that holds the ring out of service. `None` aborts that restore.
+    /// Creates a restore in the given phase, to keep the ring out of service. `None` aborts that
+    /// restore.
     pub(super) fn hold(&mut self, phase: Option<RestorePhase>) {
         self.say(format!("the ring is held: {}", phase.is_some()));
         let name = "restored".to_owned();
@@ -244,7 +245,7 @@ impl World {
 
     pub(crate) fn change_settings(&mut self, value: u64) {
         self.edit(|spec| {
-            // The engine accepts no `max_msgs` below 100,000.
+            // Add 100,000, because the engine accepts no smaller `max_msgs`.
             let value = 100_000 + value;
             let setting = ("max_msgs".to_owned(), value.to_string());
             spec.dynomite.settings.extend([setting]);

@@ -1,4 +1,4 @@
-//! The list of scenarios, and how a scenario is configured, run and reported.
+//! Lists the scripted test scenarios, and configures, runs and reports them.
 
 mod changes;
 mod databases;
@@ -22,7 +22,7 @@ use crate::mutation::Without;
 use crate::random::Random;
 use crate::world::{World, WorldConfig};
 
-/// The time within which a healthy world must settle, milliseconds.
+/// The time within which a cluster without faults must settle, in milliseconds.
 pub(crate) const SETTLE_TIMEOUT_MS: u64 = 240_000;
 
 /// A scripted sequence of events that a ring must survive. A variant's discriminant is mixed into
@@ -38,7 +38,8 @@ pub enum Scenario {
     DroppedEvent = 3,
     /// The operator sees an old state of all objects.
     StaleObservation,
-    /// A change of settings rolls the pods, without any fault. Every token must stay available.
+    /// A change of settings causes a rolling restart, without any fault. Every token must stay
+    /// available.
     CalmRoll = 7,
     /// The stores of all replicas of a token are killed at once.
     AllReplicasLost,
@@ -48,11 +49,12 @@ pub enum Scenario {
     OneEndsFirst,
     /// All machines lose power, so their files revert to the last sync.
     PowerCut,
-    /// Kubernetes nodes and volumes are lost for good, or an administrator declares them lost.
+    /// Kubernetes nodes and volumes are lost permanently, or an administrator declares them lost.
     LostForGood = 13,
     /// The operator is down for a long time while processes die.
     OperatorAway = 16,
-    /// The whole ring is held out of service while processes die, and is then released.
+    /// The operator takes the whole ring out of service, as for a restore. Processes die, and then
+    /// the ring must serve again.
     HeldRing,
     /// An administrator stops a process of a node, and starts it again after other events.
     StoppedByHand,
@@ -62,7 +64,7 @@ pub enum Scenario {
     VolumesFill = 22,
     /// A replica restarts while another replica is down.
     SecondRestart,
-    /// The ring switches between leaders and the classical mode, and back.
+    /// The ring switches between leaders and the classical (leaderless) mode, and back.
     OrderSwitch = 25,
     /// A removed rack comes back with its old volumes.
     RackReturns,
@@ -72,11 +74,12 @@ pub enum Scenario {
     DatacenterJoins,
     /// Rings with different data are linked, and one of them becomes the home.
     HomeIsNamed,
-    /// Three datacenters suffer partitions, killed leaders, rolls, deleted pods and corrupt files.
+    /// Three datacenters suffer partitions, killed leaders, rolling restarts, deleted pods and
+    /// corrupt files.
     DatacenterFaults,
     /// The home moves to another datacenter and back, under load.
     Switchover,
-    /// Like `Switchover`, with a fault during each move.
+    /// Like `Switchover`, with a fault each time that the home moves.
     TroubledSwitchover,
     /// The home is lost, another datacenter is promoted, and the old home returns.
     ForcedPromotion,
@@ -96,23 +99,24 @@ pub enum Scenario {
     RescaleStaleReads,
     /// An administrator pauses a rescale, or asks for another size half-way.
     RescaleSecondThoughts,
-    /// A replacement, a restart of all pods or a deleted token record interrupts a rescale.
+    /// A rescale is interrupted by the replacement of a node, a restart of all pods, or the
+    /// deletion of the ConfigMap that records the tokens.
     RescaleOtherWork,
-    /// Three datacenters write the same keys as local writes, while three faults happen one after
-    /// another.
+    /// Three datacenters write the same keys and acknowledge those writes locally, while three
+    /// faults happen one after another.
     LocalWrites,
     /// Like `LocalWrites`, with the default rings and a single fault, which the seed selects.
     LocalTrouble,
-    /// A following ring detaches, and the home is rescaled. Then the detached ring and a new ring
-    /// join the home.
+    /// A follower ring detaches from the home, and the home is rescaled. Then the detached ring and
+    /// a new ring join the home.
     LinkedGrowth,
     /// Two or three operations overlap, with a slow node or unequal clocks.
     Overlap,
-    /// A durable ring loses power at each step of elections, restarts and recoveries, and often
-    /// loses a volume too.
+    /// A ring with `durability: Disk` loses power at each step of elections, restarts and
+    /// recoveries, and often loses a volume too.
     DurablePowerCut,
-    /// A fault, which the seed selects, leaves the last writes of a durable ring on only one
-    /// volume.
+    /// A fault leaves the last writes of a ring with `durability: Disk` on only one volume. The
+    /// seed selects the fault.
     DurableTrouble,
     /// Only the leader's volume survives a power cut, and an administrator follows the manual.
     DurableLoneLeader,
@@ -124,7 +128,8 @@ pub enum Scenario {
     /// A ring of an older release begins to support databases 1 to 15 when its last pod is
     /// upgraded.
     DatabasesAfterUpgrade,
-    /// The pods roll or hibernate at `DC_ONE`, while packets are lost and racks are cut off.
+    /// A ring at `DC_ONE` has rolling restarts or is scaled to zero, while packets are lost and
+    /// racks are cut off.
     RoughRoll,
     /// A backup or a restore overlaps another operation, while operators and a node crash.
     BackupOverlap,
@@ -184,13 +189,14 @@ pub const SCENARIOS: &[(&str, Scenario)] = &[
 ];
 
 impl Scenario {
-    /// The name, as in `--scenario`.
+    /// The scenario's name, as the option `--scenario` accepts it.
     pub fn name(self) -> &'static str {
         let found = SCENARIOS.iter().find(|(_, scenario)| *scenario == self);
         found.map_or("", |(name, _)| name)
     }
 
-    /// Every eighth seed runs with `durability: Disk`, unless the scenario contradicts that.
+    /// Whether this seed runs with `durability: Disk`. The scenarios about durability always do.
+    /// Other scenarios that allow it do so with every eighth seed.
     fn is_durable(self, seed: u64) -> bool {
         match self {
             Self::DurablePowerCut | Self::DurableTrouble | Self::DurableLoneLeader => true,
@@ -236,13 +242,14 @@ impl Scenario {
 
 #[derive(Clone, Debug)]
 pub struct FinishedRun {
-    /// The transcript.
+    /// The lines that describe what happened during the run.
     pub log: Vec<String>,
-    /// Virtual time, milliseconds.
+    /// The simulated duration of the run, in milliseconds.
     pub took_ms: u64,
-    /// Three counts: all writes, accepted losses, and writes that never reached all replicas.
+    /// Three counts of writes: all writes, those that the ring was allowed to lose, and those that
+    /// never reached all replicas.
     pub writes: (usize, usize, usize),
-    /// The end state, for comparisons.
+    /// The final state of the cluster as text, for comparing two runs.
     pub end: String,
     /// The number of actions of the operator.
     pub actions: usize,
@@ -253,13 +260,13 @@ pub struct FinishedRun {
 pub struct FailedRun {
     pub scenario: &'static str,
     pub seed: u64,
-    /// The violation.
+    /// The message of the check that has failed.
     pub what: String,
-    /// The transcript.
+    /// The lines that describe what happened during the run.
     pub log: Vec<String>,
 }
 
-/// `{}` shows the end of the transcript, and `{:#}` all of it.
+/// `{}` shows the last lines of the run's log, and `{:#}` shows the whole log.
 impl fmt::Display for FailedRun {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const LAST: usize = 120;
@@ -345,7 +352,8 @@ fn config_of(scenario: Scenario, seed: u64, without: Without) -> WorldConfig {
     let mut chance = Random::new(seed ^ ((scenario as u64 + 1) << 32));
     let mut config = WorldConfig {
         persistent: chance.one_in(2),
-        // Seeds 1 and 2 cover both modes at `DC_QUORUM`, and seeds 3 and 4 cover them at `DC_ONE`.
+        // Seeds 1 and 2 run at `DC_QUORUM`, and seeds 3 and 4 at `DC_ONE`. Odd seeds have leaders,
+        // and even seeds are leaderless.
         classical: seed.is_multiple_of(2),
         quorum: !matches!(seed % 8, 3 | 4),
         starts_normal: chance.one_in(2),
@@ -361,8 +369,9 @@ fn config_of(scenario: Scenario, seed: u64, without: Without) -> WorldConfig {
         Scenario::DroppedEvent | Scenario::StaleObservation => {
             config.stale_ms = 5000;
             config.stale_at_once = scenario == Scenario::StaleObservation;
-            // Unlike the real cache, the simulated view can also go back in time. The operator may
-            // then hand out a pod's old address, which cuts that node off like a partition.
+            // Expect missed writes in a leaderless ring. Unlike the real cache, the simulated view
+            // can also go back in time. The operator may then hand out a pod's old address, which
+            // cuts that node off like a partition.
             config.misses_writes = config.classical;
         }
         Scenario::CalmRoll | Scenario::OrderSwitch => config.calm = true,
@@ -371,8 +380,8 @@ fn config_of(scenario: Scenario, seed: u64, without: Without) -> WorldConfig {
         // ring.
         Scenario::CrashAfterEveryAction if seed <= 4 => config.nodes = 1,
         Scenario::OperatorAway if seed <= 2 => config.nodes = 1,
-        // Later seeds shorten the outage to six minutes, because a simulated idle hour costs as
-        // much as twenty other runs.
+        // With later seeds, keep the operator down for only six minutes, because a simulated idle
+        // hour costs as much as twenty other runs.
         Scenario::OperatorAway => config.away_ms = 360_000,
         Scenario::AllDeleted | Scenario::OneEndsFirst | Scenario::PowerCut => {
             config.persistent = true;
@@ -460,8 +469,8 @@ fn play(scenario: Scenario, seed: u64, world: &mut World) -> Result<(), String> 
 }
 
 impl World {
-    /// Runs until the world has settled: every node is ready, and two passes in a row have no
-    /// action, no wait and no new status.
+    /// Runs until the cluster has settled. That means that every node is ready, and two reconciles
+    /// in a row had nothing to do, waited for nothing, and left the status unchanged.
     pub fn settle(&mut self) -> Result<(), String> {
         self.operator.quiet = 0;
         self.config.stale_ms = 0;
@@ -481,8 +490,8 @@ impl World {
         self.nodes().any(|it| it.terminating.is_some())
     }
 
-    /// Whether all engines are in the classical mode or, if `classical` is false, in the mode with
-    /// leaders.
+    /// Whether all engines are in the classical (leaderless) mode or, if `classical` is false, in
+    /// the mode with leaders.
     fn runs_in_mode(&self, classical: bool) -> bool {
         self.nodes()
             .all(|node| (node.facts().role == OrderRole::Classical) == classical)
@@ -548,8 +557,8 @@ fn crash_after_every_action(seed: u64, without: Without) -> Result<FinishedRun, 
 fn ends_in_sync(world: &mut World) -> Result<(), String> {
     world.config.write_every = 0;
     world.settle_with_a_person()?;
-    // Wait, because the last writes of a dead coordinator are counted as missed only some seconds
-    // later.
+    // Wait before comparing the replicas. If a node dies while it forwards writes, its peers notice
+    // only some seconds later that they have missed those writes.
     world.steps(8000)?;
     world.settle()?;
     world.check_in_sync()?;
@@ -566,8 +575,8 @@ fn ends_in_sync(world: &mut World) -> Result<(), String> {
     {
         return Err(format!("a settled ring fails a request: {failed:?}"));
     }
-    // A single rack normally runs in the classical mode. But a ring that has shrunk to one rack
-    // keeps its leader if its databases need one.
+    // Expect a single rack to run without a leader, unless it uses several databases. Those need a
+    // leader, so a ring that has shrunk to one rack then keeps its leader.
     let needs_no_order = world.config.racks == 1 && !world.config.asks_for_order();
     if !world.runs_in_mode(world.config.classical || needs_no_order) {
         return Err("the engines do not run in the mode of the spec".to_owned());

@@ -10,8 +10,9 @@ pub(super) fn stale(world: &mut World) -> Result<(), String> {
         match world.random.below(5) {
             0 => {
                 world.kill_something();
-                // An old address from a stale view may have cut off the third replica, so this
-                // crash can leave only one survivor.
+                // Allow the loss of writes that the last survivor lacks. The operator's stale view
+                // may have cut off the third replica with an old address, so this crash can leave
+                // only one survivor.
                 if world.config.stale_ms > 0 {
                     world.excuse_what_survivors_lack();
                 }
@@ -27,8 +28,8 @@ pub(super) fn stale(world: &mut World) -> Result<(), String> {
     world.settle_with_a_person()
 }
 
-/// Nodes must heal on their own while the operator is down, and the returning operator must take no
-/// pod down.
+/// Tests that nodes heal on their own while the operator is down, and that the returning operator
+/// takes no pod down.
 pub(super) fn operator_away(world: &mut World) -> Result<(), String> {
     let away_ms = world.config.away_ms;
     world.settle()?;
@@ -43,7 +44,7 @@ pub(super) fn operator_away(world: &mut World) -> Result<(), String> {
         // own.
         world.until("nodes heal alone", 60_000, World::all_ready)?;
     }
-    // Clients keep writing, but rarely: more writes would show nothing new.
+    // Let clients write only rarely from now on, because more writes would test nothing new.
     world.config.write_every = 200;
     world.steps(back.saturating_sub(world.now))?;
     let before = world.pod_uids();
@@ -55,14 +56,15 @@ pub(super) fn operator_away(world: &mut World) -> Result<(), String> {
     Ok(())
 }
 
-/// All pods roll on a lossy network, and racks are cut off at the worst moments. No node crashes.
+/// Tests rolling restarts on a lossy network, with racks cut off at the worst moments. No node
+/// crashes.
 pub(super) fn rough_roll(world: &mut World) -> Result<(), String> {
     world.settle()?;
     world.ring.network.loss_percent = *world.random.pick(&[0, 10, 30]).unwrap_or(&0);
     for round in 0..world.random.between(3, 6) {
         let letter = *world.random.pick(&RACKS).unwrap_or(&"a");
-        // A long partition must begin before the change, because a pod that is already terminating
-        // waits only a limited time for its merge.
+        // Begin a long partition before the change of the spec. A pod that is already terminating
+        // waits only a limited time for its peers to merge its writes.
         let is_long = world.random.one_in(4);
         if is_long {
             let loss = std::mem::take(&mut world.ring.network.loss_percent);

@@ -7,12 +7,12 @@ use crate::kubernetes::Death;
 use crate::ring::Node;
 use crate::world::{RACKS, World};
 
-/// A volume or a Kubernetes node of one rack is lost for good. The node must come back with its
-/// token and all its data, on another Kubernetes node or with a new volume.
+/// A volume or a Kubernetes node of one rack is lost permanently. The ring's node must come back
+/// with its token and all its data, on another Kubernetes node or with a new volume.
 pub(super) fn lost_for_good(world: &mut World) -> Result<(), String> {
     world.settle()?;
-    // Wait a minute. The operator trusts that a Kubernetes node is gone only if its pods are old
-    // enough for that node to be in the cache.
+    // Wait a minute. The operator believes that a Kubernetes node is gone only if the pods on it
+    // are so old that the operator's cache would otherwise contain that node.
     world.steps(61_000)?;
     for _ in 0..world.random.between(1, 2) {
         let name = world.any_node();
@@ -58,8 +58,8 @@ pub(super) fn lost_for_good(world: &mut World) -> Result<(), String> {
 }
 
 /// The replicas' volumes have the same size, so they fill up one after the other. At most one node
-/// of the token may leave the Service because of that, so quorum reads keep working. When space is
-/// free again, all replicas must end equal.
+/// of the token may leave the Service because of that, so that quorum reads keep working. When
+/// space is free again, all replicas must end with equal data.
 pub(super) fn volumes_fill(world: &mut World) -> Result<(), String> {
     world.settle()?;
     let mut names = world.running();
@@ -104,8 +104,9 @@ pub(super) fn clock_jumps(world: &mut World) -> Result<(), String> {
     }
     let standing = |world: &World| -> Vec<_> {
         let nodes = world.nodes();
-        // Compare proofs only in a classical ring. With leaders, a replica asks for a full copy
-        // after a jump, because its expiry times are wrong.
+        // Compare the nodes' proofs only in a leaderless ring. With leaders, a replica rightly
+        // makes a full copy after a clock jump, because its expiry times are wrong. That gives it a
+        // new proof.
         let proof = |node: &Node| node.proof().filter(|_| world.config.classical).cloned();
         let all = nodes.map(|node| (node.uid.clone(), proof(node)));
         all.collect()

@@ -20,19 +20,20 @@ const SIZES: [u32; 3] = [2, 3, 2];
 /// The time within which a rescale must reach its next step, in milliseconds.
 const PROGRESS_TIMEOUT_MS: u64 = 400_000;
 
-/// The progress of a rescale.
+/// The steps of a rescale at which a test can inject a fault. A rescale copies a range of keys, and
+/// then hands that range over to its new owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
     /// This many pods exist and are not being deleted.
     Pods(usize),
-    /// The operator hands out a map without a task.
+    /// The operator sends the nodes a map of token ranges, without a task such as copying keys.
     Map,
     Sweep,
     Copy,
     Copied,
     HandOver,
     Hold,
-    /// An engine knows the outcome of the handover, and the operator does not know it yet.
+    /// An engine knows whether the range was handed over, but the operator does not know that yet.
     Decided,
 }
 
@@ -46,8 +47,8 @@ pub(super) fn configure(
     config.racks = if seed % 5 == 2 { 1 } else { 3 };
     config.quorum = seed % 7 != 3;
     config.write_every = 6;
-    // Whether no write may be lost. That holds at `DC_QUORUM`, and for a single rack with a volume,
-    // whose files survive the crash of a process.
+    // Allow no lost write at `DC_QUORUM`. Also allow none for a single rack with a volume, whose
+    // files survive the crash of a process.
     config.in_order = if config.racks == 1 {
         config.persistent
     } else {
@@ -83,7 +84,8 @@ impl World {
         self.say(format!("the change is paused: {paused}"));
     }
 
-    /// The latest desired state that any node has.
+    /// The latest rescale instructions that any node has got from the operator, and the step that
+    /// they ask for.
     fn desired(&self) -> Option<(&DesiredRescale, Step)> {
         let steps = self
             .nodes()
@@ -100,8 +102,8 @@ impl World {
         steps.max_by_key(|(desired, step)| (desired.map.rank(), *step))
     }
 
-    /// A number that identifies the current move across all its attempts, and the step of that
-    /// move.
+    /// The current key migration and its step. The number identifies the migration, and stays the
+    /// same when it is retried.
     fn step_of_move(&self) -> Option<(u64, Step)> {
         let (desired, step) = self.desired()?;
         let mut facts = self.nodes().map(Node::rescale_facts);
@@ -125,8 +127,8 @@ impl World {
         )
     }
 
-    /// Whether the rescale is complete: the numbers of ranges and pods match the spec, and no node
-    /// has a task.
+    /// Whether the rescale is complete: the numbers of token ranges and pods match the spec, and no
+    /// node has a rescale task left.
     fn has_its_size(&self) -> bool {
         let size = self.server.resource.spec.nodes_per_rack as usize;
         self.ring
@@ -139,8 +141,9 @@ impl World {
             && self.all_ready()
     }
 
-    /// Rescales the ring, and calls `at_step` once for each step of each move. A handover takes
-    /// only milliseconds, so the simulation advances in small slices during a handover.
+    /// Rescales the ring, and calls `at_step` once for each step of each key migration. Handing a
+    /// range over to its new owner takes only milliseconds, so the simulation advances in small
+    /// slices then.
     fn resize(
         &mut self,
         size: u32,
@@ -190,7 +193,7 @@ impl World {
         self.ring.check_no_foreign_key()
     }
 
-    /// Fills a ring of one node in each rack.
+    /// Waits until the new ring is ready, and writes some keys for the rescale to move.
     fn fill(&mut self) -> Result<(), String> {
         self.settle()?;
         for _ in 0..40 {
@@ -210,8 +213,8 @@ impl World {
             .unwrap_or(self.index(&any))
     }
 
-    /// A random node whose other replicas are all ready and admitted. A token may lose writes if
-    /// two of its replicas crash.
+    /// A random node that may crash safely, because all other replicas of its token are ready and
+    /// may vote. A token may lose writes if two of its replicas crash.
     fn dispensable_victim(&mut self) -> Option<usize> {
         (0..20).find_map(|_| {
             let node = self.victim();
@@ -321,8 +324,8 @@ pub(super) fn troubles(world: &mut World) -> Result<(), String> {
     Ok(())
 }
 
-/// Once in each rescale, one token's replicas or the whole ring lose power, and with it the writes
-/// of the last second.
+/// Once in each rescale, cuts the power of one token's replicas or of the whole ring. That loses up
+/// to the last second of writes.
 pub(super) fn power_cuts(world: &mut World) -> Result<(), String> {
     world.fill()?;
     for size in SIZES {
@@ -346,8 +349,8 @@ pub(super) fn power_cuts(world: &mut World) -> Result<(), String> {
                 let names = hit.map(|it| it.name.clone()).collect();
                 let most = world.random.choose(&[0, 1000, 1000]);
                 world.cut_power(names, most)?;
-                // Drop the later writes from the ledger by hand. With several racks, the recovery
-                // does that.
+                // With a single rack, allow the loss of the last writes here. With several racks,
+                // the check of the recovery allows that.
                 if world.config.racks == 1 {
                     world.oracle.ledger = synced.clone();
                 }
@@ -363,15 +366,15 @@ pub(super) fn power_cuts(world: &mut World) -> Result<(), String> {
     Ok(())
 }
 
-/// The operator sees stale objects, its API calls fail, and a former operator still acts alongside
-/// it.
+/// Tests a rescale with an unreliable operator. The operator sees stale objects, its API calls
+/// fail, and a former operator process still acts at the same time.
 pub(super) fn stale_reads(world: &mut World) -> Result<(), String> {
     world.fill()?;
     for size in SIZES {
         world.config.stale_ms = 5000;
         world.resize(size, |world, _| {
-            // Crash an engine, so that the operator abandons a move. That is the dangerous decision
-            // to make from a stale token record.
+            // Crash an engine, so that the operator abandons a key migration. That decision is the
+            // most dangerous to make from a stale copy of the ConfigMap that records the tokens.
             if world.random.one_in(8) {
                 world.crash(1);
             }
@@ -398,7 +401,8 @@ pub(super) fn second_thoughts(world: &mut World) -> Result<(), String> {
                 return Ok(());
             }
             world.set_paused(true);
-            // Wait, because a handover that was already ordered still completes during a pause.
+            // Wait first, because a range that is already being handed over still changes its owner
+            // during a pause.
             world.steps(5000)?;
             let map = world.ring.map().map_or(0, |it| it.changed_at);
             world.steps(15_000)?;
@@ -413,8 +417,8 @@ pub(super) fn second_thoughts(world: &mut World) -> Result<(), String> {
     world.check_no_request_fails(first)
 }
 
-/// Another event interrupts the rescale: a replaced node, a graceful restart of all pods, a deleted
-/// token record, or a store that is out of memory.
+/// Another event interrupts the rescale: a node is replaced, all pods restart gracefully, the
+/// ConfigMap that records the tokens is deleted, or a store runs out of memory.
 pub(super) fn other_work(world: &mut World) -> Result<(), String> {
     world.fill()?;
     for size in SIZES {

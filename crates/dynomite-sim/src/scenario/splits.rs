@@ -1,4 +1,5 @@
-//! Two to five racks are partitioned in random ways, and reconnect in a random order.
+//! Tests rings of two to five racks that are partitioned in random ways, and reconnect in a random
+//! order.
 
 use crate::random::Random;
 use crate::world::{World, WorldConfig};
@@ -14,8 +15,8 @@ pub(super) fn configure(chance: &mut Random, config: &mut WorldConfig) {
     config.persistent |= chance.one_in(2);
 }
 
-/// A partition may begin before the ring has recovered from the previous partition, and an
-/// administrator may delete a pod in between.
+/// Partitions the ring several times. A partition may begin before the ring has recovered from the
+/// previous partition, and an administrator may delete a pod in between.
 pub(super) fn splits(world: &mut World) -> Result<(), String> {
     world.settle()?;
     for _ in 0..world.random.between(2, 4) {
@@ -36,7 +37,8 @@ pub(super) fn splits(world: &mut World) -> Result<(), String> {
                 world.ring.break_blocked_connections();
             }
             world.ring.heal_network();
-            // Reconnect either one rack of the first side, or that whole side.
+            // Reconnect either one rack of the first cut-off set of racks, or that whole set. The
+            // next round cuts the remaining racks off again.
             if sides[0].pop().is_none() || sides[0].is_empty() || !world.random.one_in(3) {
                 sides.remove(0);
             }

@@ -1,4 +1,4 @@
-//! Scenarios in which all replicas stop. The ring must recover without an administrator.
+//! Tests that a ring recovers without an administrator after all its replicas have stopped.
 
 use super::SETTLE_TIMEOUT_MS;
 use super::changes::set_zone;
@@ -60,8 +60,8 @@ impl World {
     }
 }
 
-/// All stores are killed, and restart. The operator compares the replicas' data, and chooses one
-/// replica to serve it.
+/// Kills all stores, which then restart. The operator must compare the replicas' data, and choose
+/// one replica whose data the ring continues with.
 pub(super) fn all_replicas_lost(world: &mut World) -> Result<(), String> {
     world.settle()?;
     world.steps(3000)?;
@@ -123,13 +123,14 @@ pub(super) fn one_ends_first(world: &mut World) -> Result<(), String> {
         })
     })?;
     world.pause(1000, 3000)?;
-    // Writes that reached all replicas must not be lost.
+    // Remember the writes that have reached all replicas by now, because they must not be lost.
     let owed = world.oracle.ledger.clone();
     world.steps(MAX_REPLICATION_LATENCY_MS)?;
     for name in names.iter().filter(|name| !name.contains(first)) {
         world.remove_pod(name);
     }
-    // First let the replies in flight reach their clients, so that the ledger has those writes.
+    // First let the replies in flight reach their clients, so that those writes count as
+    // acknowledged.
     world.steps(100)?;
     world.excuse_what_survivors_lack();
     world.comes_back()?;
@@ -148,8 +149,8 @@ pub(super) fn power_cut(world: &mut World) -> Result<(), String> {
     world.ends_whole()
 }
 
-/// Checks that every node has all writes of `owed`, which is a copy of the ledger from an earlier
-/// moment.
+/// Checks that every node has all writes that the ring had to keep at an earlier moment. `owed` is
+/// the list of acknowledged writes from that moment.
 pub(super) fn holds(world: &World, owed: &Ledger) -> Result<(), String> {
     for node in world.nodes() {
         if let Some(lack) = owed.lack(node, world.now) {

@@ -1,4 +1,4 @@
-//! The commands of a model store on lists, sets, hashes and streams.
+//! Implements the commands on lists, sets, hashes and streams for the simulated Redis.
 
 use std::collections::VecDeque;
 use std::mem::discriminant;
@@ -99,8 +99,8 @@ impl Execution<'_> {
             ["LRANGE", key, "0", "-1"] => {
                 Ok(write::strings_reply(self.read(key, Value::List)?.iter()))
             }
-            // The faulty effect also arrives here as a command, when a merge replays the effects of
-            // the other side of a partition.
+            // Reject the deliberately faulty command here too. It arrives as a client's command
+            // when the writes of the other side of a partition are merged.
             _ if words == super::FAULTY_EFFECT => Err("ERR the effect has lost its key"),
             _ => panic!("the model store does not know {words:?}"),
         }
@@ -141,7 +141,8 @@ impl Execution<'_> {
         Ok(entries.find(|it| it.0 == field).map(|it| it.1))
     }
 
-    /// Returns the old entry.
+    /// Sets a hash field, or deletes it if `value` is `None`. Returns the old entry as
+    /// `field=value`.
     fn replace_field(
         &mut self,
         key: &str,

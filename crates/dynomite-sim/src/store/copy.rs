@@ -1,5 +1,5 @@
-//! The model store's part in a warm-up: snapshots, the donor's replication stream, and the facts
-//! that sidecars read.
+//! Implements the simulated Redis's part in a warm-up: snapshots, the donor's replication stream,
+//! and the facts that sidecars read.
 
 use bytes::BytesMut;
 use dynomite_api::contract::{StoreFacts, StoreRole};
@@ -86,14 +86,15 @@ impl Store {
         self.id = history;
     }
 
-    /// Executes the effects of an archived entry. Each entry begins in database 0.
+    /// Executes the commands of one entry of the archived log. Each entry begins in database 0.
     pub(crate) fn replay(&mut self, effects: &[u8]) {
         self.selected = None;
         self.catch_up(String::new(), effects.into());
     }
 
-    /// Makes the store report a lower replication offset than its data has reached, for
-    /// [`Without::Cut`](crate::mutation::Without).
+    /// Makes the store report a lower replication offset than its data has reached. The mutation
+    /// test [`Without::Cut`](crate::mutation::Without) uses this to hide that the store has
+    /// replicated too far.
     pub(crate) fn understate_offset(&mut self, offset: usize) {
         if let Some(stream) = &mut self.stream {
             stream.truncate(offset - self.start);

@@ -1,4 +1,5 @@
-//! The numbered databases of a model store, and the commands that involve more than one database.
+//! Implements the numbered databases of the simulated Redis, and the commands that involve more
+//! than one database.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -21,16 +22,17 @@ pub(super) type Effect = (usize, Request);
 /// The data of a store, in memory or in its files.
 #[derive(Clone, Debug, Default)]
 pub struct StoreFiles {
-    /// All databases of the clients. The key `list` of database 3 has the name `list@3`.
+    /// The keys of all databases that clients use. The key `list` of database 3 has the name
+    /// `list@3`.
     pub keys: Keys,
-    /// The names of the search indexes, which are definitions without keys.
+    /// The names of the search indexes. The simulated indexes have no content.
     pub indexes: BTreeSet<String>,
-    /// The engine's two internal databases. The first has the applied position and the ledger of
-    /// delivered local writes. The second has overlays, which are the values of keys with pending
-    /// local writes.
+    /// The engine's two internal databases. The first records the last applied log entry, and which
+    /// writes of follower datacenters were delivered. The second has the values of keys whose
+    /// locally acknowledged writes the home has not confirmed yet.
     further: [Keys; OF_ENGINE],
-    /// The numbers of the higher databases that any command has used. Periodic work skips the
-    /// unused databases.
+    /// The numbers of the databases that any command has used, apart from 0 and the engine's two.
+    /// Periodic work skips the unused databases.
     used: BTreeSet<usize>,
 }
 
@@ -62,12 +64,12 @@ impl StoreFiles {
         }
     }
 
-    /// The databases that may have keys.
+    /// The numbers of the databases that may have keys.
     pub(super) fn numbers(&self) -> impl Iterator<Item = usize> + use<> {
         (0..=OF_ENGINE).chain(self.used.clone())
     }
 
-    /// The keys of each database, and how many of them expire.
+    /// For each database, the number of keys, and how many of them have a TTL.
     fn counts(&self) -> [(usize, usize); DATABASES] {
         let mut counts = [(0, 0); DATABASES];
         let mut count = |number: usize, item: &Item| {
@@ -172,8 +174,7 @@ impl Store {
     }
 
     /// Creates or drops a search index. As in `RediSearch`, the replicated form of the command
-    /// always succeeds. So replicas with different indexes cause no rejected effect that would
-    /// reveal the difference.
+    /// always succeeds. So if replicas have different indexes, no error reveals the difference.
     fn change_index(&mut self, name: &str, index: &str, effects: &mut Vec<Effect>) -> Outcome {
         let (has_changed, effect) = if name.contains("CREATE") {
             (

@@ -1,5 +1,5 @@
-//! The keys of a model store, and the commands on them. Each command produces the same replicated
-//! effects as in Redis 7.
+//! Implements the keys of the simulated Redis, and the commands on them. Each command adds the same
+//! commands to the replication stream as in Redis 7.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,7 +15,7 @@ use crate::random::Random;
 pub enum Value {
     Text(String),
     List(VecDeque<String>),
-    /// Sorted, without duplicates.
+    /// The members, sorted and without duplicates.
     Set(VecDeque<String>),
     /// Entries `field=value`, sorted by field.
     Hash(VecDeque<String>),
@@ -46,7 +46,8 @@ pub(super) enum Expiry {
     Ignore,
 }
 
-/// The execution of commands at one moment.
+/// The context in which commands run: the keys, the selected database and the time. It collects the
+/// commands to replicate in `effects`.
 pub(super) struct Execution<'a> {
     pub(super) keys: &'a mut Keys,
     /// The selected database. Commands see only those of `keys` that belong to it.
@@ -62,7 +63,8 @@ pub(super) type Outcome = Result<Bytes, &'static str>;
 pub(super) const WRONG_TYPE: &str =
     "WRONGTYPE Operation against a key holding the wrong kind of value";
 const NO_NUMBER: &str = "ERR value is not an integer or out of range";
-/// A page of `SCAN` is short, so that clients change keys between the pages.
+/// The number of keys in a page of `SCAN`. It is small, so that clients change keys between the
+/// pages.
 const PAGE_KEYS: usize = 24;
 
 pub(super) fn is_write(name: &str) -> bool {
@@ -132,8 +134,8 @@ fn has(options: &[&str], name: &str) -> bool {
     options.iter().any(|it| it.eq_ignore_ascii_case(name))
 }
 
-/// Executes a request on a standalone store with these keys. Oracles compare its reply with that of
-/// the ring.
+/// Executes a request on a standalone store with these keys. The simulation's checks compare its
+/// reply with that of the ring.
 pub(crate) fn execute_alone(keys: &mut Keys, clock: i64, request: &str) -> Bytes {
     let mut execution = Execution {
         keys,
@@ -291,8 +293,8 @@ impl Execution<'_> {
         }
     }
 
-    /// The cursor is a position in the order of the keys' hashes, so a key that exists during the
-    /// whole scan is never missed.
+    /// Answers `SCAN`. The cursor is a position in the order of the keys' hashes, so a key that
+    /// exists during the whole scan is never missed.
     fn scan(&self, cursor: i64) -> Bytes {
         let place =
             |key: &str| i64::from(Placement::default().token(key.as_bytes()).0.reverse_bits());
@@ -334,7 +336,7 @@ impl Execution<'_> {
         self.stored(key)
     }
 
-    /// A key, even if it has expired.
+    /// The item of a key, even if it has expired.
     pub(super) fn stored(&mut self, key: &str) -> Option<&mut Item> {
         self.keys.get_mut(&*key_name::join(self.database, key))
     }

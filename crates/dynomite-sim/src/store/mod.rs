@@ -1,6 +1,6 @@
-//! A *model store*: an in-memory imitation of Redis 7. This file has its connections and its
-//! replication. As a replica, it reads the *feed*, the replication stream that its own engine
-//! serves.
+//! Implements the *model store*, an in-memory imitation of Redis 7. This file handles its
+//! connections and its replication. As a replica, the store reads the *feed*: the replication
+//! stream that its own engine serves.
 //!
 //! ```text
 //!   primary:  commands ─▶ keys ─▶ effects ─▶ stream ─▶ connections that sent PSYNC
@@ -44,11 +44,12 @@ pub const MEMORY_FULL: &str = "OOM command not allowed";
 pub const FAULTY_KEY: &str = "faulty";
 const FAULTY_EFFECT: [&str; 2] = ["DECR", "lost"];
 
-/// A store reports each append to a key with this prefix to the oracles.
+/// The prefix of the shared lists and streams. A store records each append to such a key, so that
+/// the checks can explain lost appends.
 pub(crate) const SEQUENCE_PREFIX: &str = "seq";
 
-/// The size of a write so large that a follower executes it outside the transaction that updates
-/// its applied position.
+/// A write of this size counts as large. A follower normally executes a write in a transaction that
+/// also records its log position, but executes a large write outside that transaction.
 pub(crate) const LARGE_WRITE: usize = 5 << 20;
 
 /// The IO that a store asks the simulation to perform. The numbers identify connections.
@@ -58,7 +59,7 @@ pub(crate) enum Action {
     ConnectToFeed,
 }
 
-/// A replica's connection to the feed.
+/// The state of a replica's connection to the feed, the replication stream from its own engine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Feed {
     /// Disconnected. The next attempt to connect is at this time of the store's clock.
@@ -67,7 +68,7 @@ enum Feed {
     Pinged(usize),
     Asked(usize),
     Up(usize),
-    /// The store copies a donor through its sidecar's tunnel instead.
+    /// The store replicates from a donor through its sidecar, and not from its engine.
     Tunnel,
 }
 
@@ -104,15 +105,15 @@ pub struct Store {
     /// replication history that a primary could continue.
     wants_copy: bool,
     pub(crate) actions: Vec<Action>,
-    /// The keys that its clients have appended to, each with the value after that write.
+    /// The lists and streams that clients have appended to, each with its value after that append.
     pub(crate) appends: Vec<(String, Value)>,
-    /// The error with which the store refuses writes.
+    /// If set, the store refuses writes with this error.
     pub refusal: Option<&'static str>,
-    /// Errors that fail a run: commands from the feed that have failed, and `PSYNC` requests that
+    /// The errors that fail a run: replicated commands that have failed, and `PSYNC` requests that
     /// would make a real store send a full copy.
     pub(crate) complaints: Vec<String>,
-    /// The number of rejected effects of [`FAULTY_KEY`]. They are expected, and so are not among
-    /// the `complaints`.
+    /// The number of replicated writes to [`FAULTY_KEY`] that the store has rejected. They are
+    /// expected, and so are not among the `complaints`.
     rejected: usize,
     /// How many commands it has executed.
     pub commands: usize,
@@ -129,7 +130,7 @@ pub struct Store {
     /// The database that the replication stream has selected; `None` if a primary must send
     /// `SELECT` again.
     selected: Option<usize>,
-    /// `None` for a primary.
+    /// The state of the connection to the store's primary; `None` if the store is a primary itself.
     feed: Option<Feed>,
     connections: BTreeMap<usize, Connection>,
     paused_until: i64,
@@ -247,8 +248,8 @@ impl Store {
         }
     }
 
-    /// Repairs a key for the sidecar: sets it to another replica's value, or deletes it. Returns
-    /// whether the store has done so.
+    /// Repairs a key after the sidecar has compared the replicas: sets it to another replica's
+    /// value, or deletes it. Returns whether the store has done so.
     pub(crate) fn rewrite(&mut self, name: &str, item: Option<Item>) -> bool {
         let (database, key) = key_name::split(name);
         let value = item.map(|it| (it.expires.unwrap_or(0).to_string(), it.value.dump()));
@@ -269,7 +270,7 @@ impl Store {
         self.connections.insert(id, Connection::default());
     }
 
-    /// The connection to the feed is established.
+    /// Handles the event that the store, as a replica, has connected to its engine.
     pub(crate) fn connected(&mut self, id: usize) {
         if self.feed == Some(Feed::Connecting) {
             self.accept(id);
@@ -280,7 +281,7 @@ impl Store {
         }
     }
 
-    /// An attempt to connect to the feed has failed.
+    /// Handles the event that the store, as a replica, has failed to connect to its engine.
     pub(crate) fn refused(&mut self) {
         if self.feed == Some(Feed::Connecting) {
             self.feed = Some(Feed::Down(self.clock + 1000));
@@ -466,18 +467,18 @@ impl Store {
             ["PING"] if self.refusal == Some(VOLUME_FULL) => write::error_reply(VOLUME_FULL),
             ["PING"] => write::status_reply("PONG"),
             ["ECHO", _] => write::bulk_reply(request.arg(1)),
-            // The engine sends an unknown command as a marker, and finds its position among the
-            // replies by the name in this error.
+            // Quote the command's name in the error. The engine sends this unknown command as a
+            // marker, and finds the marker's reply by that name.
             [fence] if fence.starts_with("DYNOMITE_FENCE_") => {
                 let name = request.arg(0).escape_ascii();
                 write::error_reply(&format!("ERR unknown command '{name}'"))
             }
             ["CLIENT", "NO-EVICT", _] => write::status_reply("OK"),
-            // This script looks for users' keys in the engine's databases. The simulation has no
-            // imports or scripts that could put any there.
+            // This script looks for users' keys in the engine's internal databases. Report none,
+            // because the simulation has no imports or scripts that could put any there.
             ["EVAL", script, ..] if script.starts_with("-- Strays") => write::integer_reply(0),
-            // In the simulation, no replication connection has unread bytes, so the list can be
-            // empty.
+            // The engine reads this list to find replication connections with unread bytes. The
+            // simulation has none, so the list can be empty.
             ["CLIENT", "LIST", ..] => write::bulk_reply(b""),
             ["ROLE"] if matches!(self.feed, Some(Feed::Up(_))) => format!(
                 "*5\r\n+slave\r\n+127.0.0.1\r\n:{FEED_PORT}\r\n+connected\r\n:{}\r\n",
@@ -582,8 +583,8 @@ impl Store {
         let second = self.old_id.as_ref();
         let former = second.map_or("", |old| &old.0);
         let second = second.map_or("-1".to_owned(), |old| old.1.to_string());
-        // Build the slow section `keyspace` only on request, because a follower asks for the
-        // section `stats` after each batch.
+        // Build the section `keyspace` only on request. It is slow to build, and a follower's
+        // engine asks for the section `stats` after each batch of writes.
         let has_keyspace = sections.is_empty() || sections.contains(&"keyspace");
         let keyspace = if has_keyspace {
             self.data.info()

@@ -1,5 +1,5 @@
-//! Tests what the archive reads from the backlogs of a ring that adds timestamps to its log
-//! entries.
+//! Tests the timestamped log entries that the archive for point-in-time recovery reads from the
+//! engines' replication backlogs.
 
 use dynomite_api::contract::{ArchiveOrder, BackupPlace, Provider};
 use dynomite_engine::archive::writes;
@@ -52,8 +52,8 @@ impl Testbed {
             .unwrap()
     }
 
-    /// The entries after `cursor`, as far as the backlog of any replica of this node's token
-    /// continues them.
+    /// The log entries after `cursor` that the archive could read for this node's token. They may
+    /// come from the replication backlog of any replica.
     pub(super) fn archived(&self, node: usize, mut cursor: Cursor) -> Vec<ArchivedEntry> {
         let next = |node: usize, cursor| match self.nodes[node].disk.backlog_reader().after(cursor)
         {

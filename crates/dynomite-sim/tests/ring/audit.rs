@@ -1,11 +1,13 @@
-//! Checks which writes the stores must keep at `DC_QUORUM`, in a ring that switches between leaders
-//! and the classical mode.
+//! Checks that a ring at `DC_QUORUM` keeps its writes while it switches between leaders and the
+//! classical (leaderless) mode.
 //!
-//! Classical stores may differ, so racing writes are only checked for taking effect at most once. A
-//! key that is written once must be on every replica if it was written in the latest period with
+//! In the classical mode, stores may differ. So for concurrent writes of one key, this only checks
+//! that each takes effect at most once.
+//!
+//! A key that is written once must be on every replica if it was written in the latest period with
 //! leaders, or if all replicas have had it. Otherwise it must be on a majority, minus the replicas
-//! that have restarted or copied since the write. That is because a classical ring can lose a
-//! quorum write if a replica loses its data meanwhile (`docs/reference/recovery.md`).
+//! that have restarted or made a full copy since the write. That is because a classical ring can
+//! lose a quorum write if a replica loses its data meanwhile (`docs/reference/recovery.md`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,7 +21,7 @@ use crate::testbed::{Testbed, token};
 
 pub(super) struct Audit {
     /// Since when all replicas have been in the mode with leaders, without a switch to the
-    /// classical mode.
+    /// leaderless mode.
     ordered_since: Option<Duration>,
     /// Whether leaders were switched on while a node was unreachable, or had not yet left the
     /// previous period with leaders.
@@ -27,8 +29,8 @@ pub(super) struct Audit {
     was_wanted: bool,
     /// The keys that all replicas have had at one time.
     spread: BTreeSet<String>,
-    /// The proof of each node at each call of `look`. A restart or a full copy gives a node a new
-    /// proof.
+    /// For each time at which `look` was called, the proof of each node. A changed proof shows that
+    /// the node has restarted or made a full copy.
     proofs: BTreeMap<Duration, Vec<Option<Proof>>>,
 }
 
@@ -42,7 +44,7 @@ fn proofs(world: &Testbed) -> Vec<Option<Proof>> {
 }
 
 impl Audit {
-    /// For a ring that begins with leaders.
+    /// Creates the checks for a ring that begins with leaders.
     pub(super) fn new(world: &Testbed) -> Self {
         Self {
             ordered_since: Some(Duration::ZERO),
@@ -53,7 +55,8 @@ impl Audit {
         }
     }
 
-    /// Records a switch of the mode. Call it before any node is told of the switch.
+    /// Records a switch between leaders and the leaderless mode. Call this before any node is told
+    /// of the switch.
     pub(super) fn note_switch(
         &mut self,
         world: &Testbed,
@@ -125,10 +128,11 @@ impl Audit {
         Ok(())
     }
 
-    /// Checks that no request was executed twice, as `docs/reference/consistency.md` promises. New
-    /// leaders do not know the requests from before the switch. So the operator delays that switch
-    /// while a node is unreachable or has missed writes, and a run with an earlier switch is not
-    /// checked.
+    /// Checks that no request was executed twice, as `docs/reference/consistency.md` promises.
+    ///
+    /// After a switch to leaders, the leaders do not know the earlier requests. So the real
+    /// operator delays that switch while a node is unreachable or has missed writes. The check is
+    /// skipped if the test has switched earlier than that.
     pub(super) fn judge_repeated_writes(&self, world: &Testbed) -> Result<(), String> {
         let judged = world.all().filter(|_| !self.is_premature);
         for (key, item) in judged.flat_map(|node| world.keys(node)) {

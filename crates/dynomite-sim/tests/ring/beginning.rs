@@ -1,5 +1,5 @@
-//! Tests the first second of the mode with leaders, in which the engines learn about each other,
-//! and the switch back to the classical mode.
+//! Tests the first second of the mode with leaders, in which the engines learn about each other.
+//! Also tests the switch back to the classical (leaderless) mode.
 
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::order::{DesiredOrder, OrderRole};
@@ -34,8 +34,8 @@ fn a_peer_that_falls_silent_before_its_hello_causes_no_write_outside_the_order()
     assert!(tried > 0, "no engine has waited for a hello");
 }
 
-/// Reads must not go to another rack, which may not yet have the writes that the connection has
-/// sent through its own rack.
+/// Tests that reads stay in the client's rack, because another rack may not yet have the writes
+/// that the same connection has sent.
 #[test]
 fn reads_at_dc_one_stay_in_their_rack_as_soon_as_its_replicas_serve() {
     for seed in 0..10 {
@@ -59,9 +59,9 @@ fn reads_at_dc_one_stay_in_their_rack_as_soon_as_its_replicas_serve() {
     }
 }
 
-/// Node 0 misses a switch to the classical mode and the switch back. The two other nodes then copy
-/// node 0. Their leader's sidecar takes the store over for that copy, while the engine has paused
-/// the store for a change of role.
+/// Tests a leader that begins a full copy while it steps down. Node 0 misses a switch to the
+/// leaderless mode and the switch back, so the two other nodes must copy node 0. Their leader's
+/// sidecar starts that copy while the engine has paused the store for its change of role.
 #[test]
 fn a_leader_that_begins_a_copy_while_it_steps_down_follows_at_once() {
     for seed in 0..8 {
@@ -95,8 +95,9 @@ fn a_leader_that_begins_a_copy_while_it_steps_down_follows_at_once() {
     }
 }
 
-/// A follower has forwarded a write, and is cut off before the answer arrives. Then it switches to
-/// the classical mode on its own.
+/// A follower has forwarded a write to its leader, and is cut off before the answer arrives. Then
+/// it switches to the leaderless mode on its own. Tests that it does not send the write again,
+/// because the leader may have executed it.
 #[test]
 fn a_write_that_the_leader_may_have_is_not_distributed_after_the_order() {
     for seed in 0..4 {
@@ -121,6 +122,7 @@ fn a_write_that_the_leader_may_have_is_not_distributed_after_the_order() {
 }
 
 /// Node 2 copies unreplicated writes from node 1, and is cut off before it gets their log entries.
+/// Tests that node 2 can still switch to the leaderless mode.
 #[test]
 fn a_new_copy_of_an_unelected_leader_leaves_the_order_without_a_leader() {
     let mut world = Testbed::new(Plan {

@@ -1,8 +1,8 @@
-//! Random faults under a load at `DC_QUORUM`, and mutation tests which show that each rule of the
-//! protocol is needed.
+//! Tests rings with random faults under a load at `DC_QUORUM`. Mutation tests disable each rule of
+//! the replication protocol, to show that the rule is needed.
 //!
-//! `DYNOMITE_SIM_SEED=7` runs one seed (`7..20` several), `DYNOMITE_TEST_TRACE=1` prints what happens, and
-//! `DYNOMITE_TEST_LONG=1` runs more seeds.
+//! `DYNOMITE_SIM_SEED=7` runs one seed, and `DYNOMITE_SIM_SEED=7..20` runs several.
+//! `DYNOMITE_TEST_TRACE=1` prints what happens, and `DYNOMITE_TEST_LONG=1` runs more seeds.
 
 use std::time::Duration;
 
@@ -59,7 +59,7 @@ impl Chaos {
             ..Plan::racks(racks)
         };
         let mut world = if random.one_in(4) {
-            // One node misses the first election.
+            // Isolate one node from the start, so that it misses the first election.
             let mut world = Testbed::starting(plan);
             let node = random.choose(&world.all().collect::<Vec<_>>());
             world.isolate(node);
@@ -98,8 +98,8 @@ impl Chaos {
         self.world.random.choose(&others.collect::<Vec<_>>())
     }
 
-    /// Whether a majority of the token's replicas keeps its state if this node crashes and loses
-    /// its own.
+    /// Whether this node may crash and lose its state, because a majority of the token's replicas
+    /// would still have theirs.
     fn may_forget(&self, node: usize) -> bool {
         let world = &self.world;
         let remembers = |it: &usize| {
@@ -159,8 +159,8 @@ impl Chaos {
                 && world.keeps_data(node)
                 && world.nodes[node].freeze() != Freeze::Pod =>
             {
-                // The node's sidecar treats the standby as a failure of the engine, and replaces
-                // the node's data.
+                // Record a failure, because the node's sidecar treats the unexpected standby as a
+                // failure of the engine, and replaces the node's data.
                 world.note_failure(node);
                 world.set_state(node, RunState::Standby);
             }
@@ -168,8 +168,8 @@ impl Chaos {
             11 | 12 => self.return_during_an_election(node),
             13 if may_forget && world.keeps_data(node) => {
                 world.break_connections(node, node);
-                // Wait, because until its engine has noticed the broken connection, the node
-                // wrongly counts as having kept its state.
+                // Wait until the engine has noticed that its connection to its store is broken.
+                // Until then, `may_forget` would wrongly count this node as having kept its state.
                 self.heal();
                 self.pass(400, 500);
             }
@@ -229,9 +229,10 @@ impl Chaos {
         }
     }
 
-    /// Plays the faults, and heals the ring.
+    /// Injects random faults under load, and then heals the ring.
     fn play(&mut self) {
-        // A sidecar needs a health check to learn that its node may resume.
+        // If the nodes keep their files, wait a second first. A sidecar needs one health check to
+        // learn that its node may later resume from those files.
         let least = if self.world.plan.lasting { 1000 } else { 50 };
         self.pass(least, least + 150);
         let is_short = self.world.plan.seed % (10 * SHORT_SEEDS) < SHORT_SEEDS;
@@ -247,8 +248,8 @@ impl Chaos {
         self.heal();
     }
 
-    /// Injects faults while the ring switches between leaders and the classical mode, and then
-    /// heals the ring.
+    /// Injects faults while the ring switches between leaders and the classical (leaderless) mode,
+    /// and then heals the ring.
     fn play_with_switches(&mut self) -> Result<Audit, String> {
         let mut audit = Audit::new(&self.world);
         for _ in 0..FAULTS {
@@ -294,7 +295,8 @@ impl Chaos {
         });
         check(is_done, || "the switch does not end".to_owned())?;
         self.await_replies()?;
-        // A classical write may still be on its way to the last replica.
+        // Wait briefly, because a write of the leaderless mode may still be on its way to the last
+        // replica.
         let world = &mut self.world;
         world.reaches(ms(2000), |it| audit.judge_owed_writes(it).is_ok());
         audit.judge_owed_writes(world)?;
@@ -309,7 +311,8 @@ impl Chaos {
     fn copy_leaders(&mut self) -> Result<(), String> {
         let world = &mut self.world;
         let base = |world: &Testbed, node| world.facts(node).position.map(|it| it.base);
-        // A copy may change the leader, so each node may need a second copy.
+        // Visit each node twice, because a copy may change the leader, and the node then needs a
+        // second copy.
         for node in world.all().chain(world.all()) {
             world.reaches(ms(10_000), Testbed::is_in_sync);
             if let Some(leader) = world.leader(node)
@@ -400,14 +403,14 @@ fn random_faults_lose_no_acknowledged_write() {
 fn random_faults_at_dc_one_end_in_equal_stores() {
     let failure = |seed| {
         let mut chaos = Chaos::at(Consistency::DcOne, &[0], seed, None);
-        // A node that has copied an unelected leader has no log entry in common with another
-        // leader, so it can rejoin only by a further copy.
+        // Let diverged nodes make a full copy. A node that has copied a leader without a majority
+        // has no log entry in common with another leader, so it can rejoin only by a further copy.
         chaos.world.copies_when_apart = true;
         let fault = chaos.run().err()?;
         Some(format!("seed {seed}: {fault}\n{}", chaos.world.report()))
     };
-    // Seeds with rare cases: a node is cut off after it has copied a deposed leader's entries, and
-    // a node stops after it has missed the first election.
+    // Add seeds that reach two rare cases. In the first, a node is cut off after it has copied a
+    // deposed leader's entries. In the second, a node stops after it has missed the first election.
     let rare = [5560, 4784, 2888];
     let seeds = seeds(0..SEEDS).step_by(8).chain(rare);
     expect_none(seeds.filter_map(failure).collect());
@@ -417,8 +420,8 @@ fn random_faults_at_dc_one_end_in_equal_stores() {
 fn random_faults_keep_equal_keys_of_several_databases_apart() {
     let mut checker = Checker::from_environment();
     let mut failures = Vec::new();
-    // With seed 1867, a coordinator gets a late answer from a replica that it has already switched
-    // away from.
+    // Add seed 1867, which reaches a rare case. A node reroutes a client's request to another
+    // replica, and then gets a late answer from the first replica.
     for seed in seeds(0..16).chain([1867]) {
         let is_quorum = seed % 4 != 3;
         let level = if is_quorum {
@@ -468,7 +471,7 @@ fn random_faults_and_unequal_clocks_make_no_read_of_a_follower_stale() {
     let (mut failures, mut in_racks) = (Vec::new(), 0);
     for seed in seeds(1000..1024) {
         let mut chaos = Chaos::new(seed, None);
-        // These clock offsets are too small to make the engines shift expiry times.
+        // Use small clock offsets, for which the engines do not correct the keys' expiry times.
         for node in chaos.world.all() {
             let offset = chaos.world.random.choose(&[-15, 0, 15, 400]);
             chaos.world.nodes[node].clock_ms += offset;
@@ -491,14 +494,14 @@ fn random_faults_and_unequal_clocks_make_no_read_of_a_follower_stale() {
 fn the_order_begins_and_ends_under_random_faults() {
     let failure = |seed| {
         let mut chaos = Chaos::new(seed, None);
-        // A replica may miss a switch to the classical mode and the switch back, and then needs a
-        // copy.
+        // Let diverged nodes make a full copy. A replica needs a copy if it misses a switch to the
+        // leaderless mode and the switch back.
         chaos.world.copies_when_apart = true;
         let fault = chaos.run_with_switches().err()?;
         Some(format!("seed {seed}: {fault}\n{}", chaos.world.report()))
     };
-    // With these seeds, the ring becomes classical just before a node resumes, and while a node
-    // resumes.
+    // Add seeds that reach two rare cases: the ring becomes leaderless just before a restarted node
+    // resumes from its files, and while it does so.
     let found = [1_799_087_063, 1_799_088_791];
     let all = seeds(0..SEEDS).step_by(16).chain(found);
     expect_none(all.filter_map(failure).collect());
@@ -515,8 +518,9 @@ fn a_seed_gives_the_same_run_every_time() {
     }
 }
 
-/// Asserts that some seed passes with the protection and fails without it. The built-in checks must
-/// find the failure, and so must the linearizability checker if one is given.
+/// Asserts that a safeguard of the engine is needed: some seed passes with `protection` and fails
+/// without it. The built-in checks must find the failure, and so must the linearizability checker
+/// if one is given.
 fn expect_needed(protection: Protection, mut checker: Option<Checker>) {
     let mut is_found = false;
     for seed in 0..2 * SHORT_SEEDS {

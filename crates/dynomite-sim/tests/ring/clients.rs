@@ -1,4 +1,4 @@
-//! Clients that wait for their replies, and assertions about the replies.
+//! Provides test clients that wait for their replies, and assertions about the replies.
 
 use std::time::Duration;
 
@@ -28,8 +28,9 @@ impl Testbed {
         });
     }
 
-    /// For some time, each client sends a request whenever it has the reply to its last request.
-    /// `next` gets the client and its last operation.
+    /// Runs the clients for the time `time`. Each client sends its next request as soon as it has
+    /// the reply to its last request. `next` builds that request from the client's index and its
+    /// last operation.
     #[track_caller]
     pub(super) fn work(
         &mut self,

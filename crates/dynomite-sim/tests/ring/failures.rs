@@ -1,4 +1,4 @@
-//! One fault at a time, with the values and times that the design promises.
+//! Tests one fault at a time, and checks the values and recovery times that the design promises.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ fn no_quorum() -> Reply {
     Reply::Error("ERR Dynomite: Failed to achieve Quorum".to_owned())
 }
 
-/// The leader, or one of its followers.
+/// The leader if `leads` is true, and otherwise one of its followers.
 fn victim(world: &Testbed, leads: bool) -> usize {
     (world.leader(0).unwrap() + usize::from(!leads)) % world.nodes.len()
 }
@@ -88,8 +88,8 @@ fn fail_over(seed: u64, racks: usize, fault: fn(&mut Testbed, usize)) -> Duratio
         seed,
         ..Plan::racks(racks)
     });
-    // Let the leader age first. A new leader tolerates an unresponsive store until it has led for
-    // one request timeout.
+    // Wait for one request timeout first, because a newer leader still tolerates an unresponsive
+    // store.
     world.run(TIMEOUT);
     let old = world.leader(0).unwrap();
     let clients = world.clients_at(world.all().filter(|node| *node != old));
@@ -161,7 +161,8 @@ fn the_clients_of_a_follower_with_a_frozen_store_get_their_answers_elsewhere() {
         world.work(&clients, ms(50 + seed * 7), count);
         world.freeze_store(follower);
         world.work(&clients, ms(100), count);
-        // Fill the logs, so that the other racks drop each entry as soon as they are allowed to.
+        // Fill the replication logs, so that the other racks drop each entry as soon as they are
+        // allowed to.
         for _ in 0..5 {
             world.ask(leader, &format!("SET large {}", "x".repeat(1 << 20)));
         }
@@ -277,7 +278,7 @@ fn a_request_in_flight_is_no_conflict_with_its_later_writes() {
         });
         let (alone, leader) = (victim(&world, false), victim(&world, true));
         let other = 3 - alone - leader;
-        // The request reaches the leader, but its answer never arrives.
+        // Block the way back, so that the request reaches the leader but its answer never arrives.
         world.block(leader, alone);
         world.block(other, alone);
         let client = world.client(alone);

@@ -1,4 +1,4 @@
-//! Slow and large requests harm at most their own client.
+//! Tests that slow and large requests harm at most their own client.
 
 use std::time::Duration;
 
@@ -29,7 +29,8 @@ fn term(world: &Testbed, node: usize) -> u64 {
     world.facts(node).position.unwrap().term.counter
 }
 
-/// A request that counts as heavy, and that the model store supports.
+/// A `DEL` with so many keys that the engine treats it as an expensive request. The simulated store
+/// supports this command.
 fn delete_many() -> String {
     format!("DEL{}", " kept".repeat(40))
 }
@@ -179,7 +180,8 @@ fn a_read_that_is_executed_again_sees_no_later_write_of_its_pipeline() {
             world.pipeline(client, &["GET other", "SET other 1"]);
             world.expect_no_errors(&[client]);
         }
-        // The entries reach only the third replica.
+        // Block the leader's messages to the client's node, so that its log entries reach only the
+        // third replica.
         world.block(leader, node);
         let sent = world.pipeline(client, &["GET k", "SET k 1", "GET k"]);
         world.run(ms(50));
@@ -219,8 +221,8 @@ fn leaders_that_stall_again_and_again_cause_few_elections() {
         world.run(ms(300));
         world.settle(ms(3000));
     }
-    // A leader that is still the leader after five such stalls counts as slow, and hands over on
-    // purpose.
+    // Do not count deliberate handovers as elections. A leader that is still the leader after five
+    // stalls counts as slow, and hands over its leadership on purpose.
     let engines = world.nodes.iter().filter_map(|it| it.engine());
     let handovers: u64 = engines.map(|it| it.report().slow_handovers).sum();
     assert!(handovers <= 2, "{handovers} handovers");

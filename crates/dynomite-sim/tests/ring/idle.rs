@@ -1,4 +1,5 @@
-//! An idle node does little work, however many nodes its ring has, and still detects failures.
+//! Tests that an idle node does little work, however many nodes its ring has, and still detects
+//! failures.
 
 use dynomite_engine::{Engine, LinkReport};
 use dynomite_protocol::consistency::Consistency;
@@ -32,8 +33,7 @@ fn trusts(world: &Testbed, node: usize, peer: usize) -> bool {
 
 #[test]
 fn the_work_of_an_idle_node_does_not_grow_with_the_ring() {
-    // The counts of single seconds differ by a sixth, so a short measurement would depend on when
-    // it begins.
+    // Measure for many seconds, because the counts vary by a sixth from one second to the next.
     const SECONDS: u32 = 20;
     for (tokens, most_messages, most_commands) in [(1, 47, 8), (6, 56, 10)] {
         let mut world = idle_ring(3, tokens);
@@ -64,11 +64,11 @@ fn all_idle_nodes_bypass_a_frozen_peer_or_store() {
         for freeze in [Testbed::freeze, Testbed::freeze_store] {
             assert!(world.all().skip(1).all(|node| trusts(&world, node, 0)));
             freeze(&mut world, 0);
-            // Leave out the peer's own replicas. They watch its heartbeats instead, and read from
-            // their own stores.
+            // Leave out the other replicas of the frozen node's token. They watch its heartbeats
+            // instead of probing it, and read from their own stores.
             let others = || (0..racks * tokens).filter(|node| node % tokens != 0);
-            // The limit covers a second until the next probe, the alarm that the watching node then
-            // sends to the idle nodes, and a quarter of the request timeout.
+            // The time limit adds up three delays. A node probes the frozen peer within a second,
+            // waits a quarter of the request timeout, and then alerts the idle nodes.
             world.expect(ms(1800), "no other node trusts the peer", |world| {
                 others().all(|node| !trusts(world, node, 0))
             });
@@ -86,7 +86,7 @@ fn an_alarm_does_not_make_a_stalled_peer_seem_alive() {
         world.with_engine(node, |engine, _| engine.set_timeout(ms(5000)));
     }
     world.freeze_store(0);
-    // This request waits for each store of the rack.
+    // Send `DBSIZE`, because it waits for every store of the rack, including the frozen store.
     let client = world.clients_at([1])[0];
     world.call(client, "DBSIZE");
     world.expect(ms(1300), "its neighbour bypasses the peer", |world| {
@@ -96,7 +96,8 @@ fn an_alarm_does_not_make_a_stalled_peer_seem_alive() {
 
 #[test]
 fn steady_requests_through_a_neighbour_bypass_a_frozen_store() {
-    // The engine of the frozen store still answers some of these, such as a write that changes nothing.
+    // The frozen store's engine can answer some of these requests by itself, such as a write that
+    // changes nothing. Such answers must not hide that the store is frozen.
     let requests = [
         "EXISTS a b c d e f",
         "DEL g h i j k l",
@@ -109,7 +110,7 @@ fn steady_requests_through_a_neighbour_bypass_a_frozen_store() {
         (Consistency::DcOne, &requests[..]),
         (Consistency::DcQuorum, &requests[..]),
     ] {
-        // Each seed splits different messages into several packets.
+        // Run several seeds, because each seed splits different messages into several packets.
         for (seed, racks_after_leader) in (1..).zip([1, 0].repeat(4)) {
             let timeout = ms(5000);
             let mut world = Testbed::new(Plan {
@@ -119,8 +120,8 @@ fn steady_requests_through_a_neighbour_bypass_a_frozen_store() {
                 timeout,
                 ..Plan::racks(3)
             });
-            // Let the leader age first. A new leader waits for its store until a request has timed
-            // out.
+            // Wait for one request timeout first, because a newer leader waits for its store until
+            // a request has timed out.
             world.run(timeout);
             let frozen = (world.leader(0).unwrap() + 2 * racks_after_leader) % 6;
             let bypassed = world.now + ms(500 + 1300);
@@ -147,8 +148,8 @@ fn steady_requests_through_a_neighbour_bypass_a_frozen_store() {
     }
 }
 
-/// The frozen store belongs to a new leader, which does not hand over yet. So no handover helps
-/// these reads.
+/// Tests that reads avoid a frozen store even without a change of leader. The frozen store belongs
+/// to a new leader, which does not hand over its leadership yet.
 #[test]
 fn steady_reads_through_a_neighbour_bypass_a_frozen_store() {
     let mut world = Testbed::new(Plan {
@@ -161,7 +162,8 @@ fn steady_reads_through_a_neighbour_bypass_a_frozen_store() {
     let bypassed = world.now + ms(1300);
     world.freeze_store(0);
     for _ in 0..60 {
-        // The engine of the frozen store still answers some of the other requests.
+        // Mix in other requests, some of which the frozen store's engine can answer by itself. Such
+        // answers must not hide that the store is frozen.
         for request in [
             "EXISTS a b c d e f",
             "MSET g 1 h 1 i 1 j 1 k 1",

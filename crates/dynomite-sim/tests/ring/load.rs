@@ -1,4 +1,4 @@
-//! A client at every node that sends racing requests.
+//! Generates a test load: a client at every node sends concurrent requests for shared keys.
 
 use std::time::Duration;
 
@@ -67,7 +67,8 @@ impl Load {
         }
     }
 
-    /// The clients that are due send a request, and then pause for up to `longest` milliseconds.
+    /// Lets each client whose pause has ended send a request, and then pause for up to `longest`
+    /// milliseconds.
     pub(super) fn poll_all(&mut self, world: &mut Testbed, longest: u64) {
         for worker in 0..self.workers.len() {
             self.poll(world, worker, longest);
@@ -98,14 +99,15 @@ impl Load {
         {
             world.call(client, &request);
         }
-        // Now and then a pipeline.
+        // One time in ten, send three requests as a pipeline.
         for _ in 0..if world.random.one_in(10) { 3 } else { 1 } {
             let request = self.mix.request(world);
             self.workers[index].last = Some(world.call(client, &request));
         }
     }
 
-    /// Reads every counter and register once more, so that a lost write shows in the history.
+    /// Reads every counter and register once more, so that the linearizability check notices a lost
+    /// write.
     pub(super) fn read_all(&self, world: &mut Testbed) -> Result<(), String> {
         let client = world.client(0);
         let first = world.operations.len();

@@ -1,6 +1,6 @@
-//! Tests real engines under real lifecycles, without Kubernetes and the planner. The tests write
-//! the nodes' desired documents themselves, so they can build any ring and assert exact values and
-//! times.
+//! Tests real engines with the sidecars' real state machines, but without Kubernetes and the
+//! operator. The tests write the nodes' configurations themselves, so they can build any ring and
+//! assert exact values and times.
 //!
 //! | files | contents |
 //! |---|---|

@@ -1,4 +1,5 @@
-//! A healthy majority serves at once, without an operator, however the third replica is broken.
+//! Tests that a healthy majority serves at once, without an operator, however the third replica is
+//! broken.
 
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::order::OrderRole;

@@ -1,4 +1,4 @@
-//! Clients that race at all nodes of a ring without faults.
+//! Tests concurrent requests for shared keys at all nodes of a ring without faults.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use dynomite_sim::time::ms;
 
 use crate::testbed::{Plan, Testbed};
 
-/// Rings of every shape and level, each with two clients at every node.
+/// Rings of several sizes, at `DC_ONE` and at `DC_QUORUM`. Each ring has two clients at every node.
 fn rings() -> impl Iterator<Item = (Testbed, Vec<usize>)> {
     let shapes = [2, 3, 5].into_iter().flat_map(|it| [(it, 1), (it, 2)]);
     let levels = |shape| [(shape, Consistency::DcOne), (shape, Consistency::DcQuorum)];
@@ -80,7 +80,8 @@ fn no_number_is_given_twice() {
 fn each_job_is_taken_once() {
     const JOBS: usize = 60;
     for (mut world, clients) in rings() {
-        // Both keys of RPOPLPUSH must have the same token.
+        // Test `RPOPLPUSH` only in rings with one token, because both its keys must have the same
+        // token.
         let takers = [
             ("RPUSH queue", "LPOP queue"),
             ("SADD pool", "SPOP pool"),
@@ -196,8 +197,8 @@ fn keys_expire_on_time_with_clocks_ten_minutes_apart() {
         };
         world.settle(ms(500));
         read_all(&mut world, &[0, 1, 2], &Reply::of("v"));
-        // The next leader has a different clock, and must still expire the keys at the same real
-        // time.
+        // Kill the leader. The next leader has a different clock, and must still expire the keys at
+        // the same real time.
         let leader = world.leader(0).unwrap();
         let others = [(leader + 1) % 3, (leader + 2) % 3];
         world.kill(leader);
@@ -244,8 +245,8 @@ fn switching_the_order_on_and_off_under_load_loses_nothing() {
             ..Plan::racks(3)
         });
         let clients = world.clients_at(world.all());
-        // In the classical mode, the stores end equal only if writes go to different keys, or
-        // commute.
+        // Use `INCR`, because without leaders the stores end equal only if concurrent writes of a
+        // key commute.
         let mut count = 0;
         let mut write = |_: usize, _: Option<&Operation>| {
             count += 1;

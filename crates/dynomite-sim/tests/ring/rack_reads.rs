@@ -1,4 +1,4 @@
-//! Follower reads: a follower answers quorum reads from its own store.
+//! Tests follower reads, in which a follower answers quorum reads from its own store.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ fn move_clock(world: &mut Testbed, node: usize, millis: i64) {
     world.run(ms(500));
 }
 
-/// Returns whether the answer came from a follower's store.
+/// Sends a read and asserts its reply. Returns whether the reply came from a follower's store.
 fn is_read_in_rack(world: &mut Testbed, node: usize, request: &str, expected: &str) -> bool {
     let before = world.rack_reads();
     assert_eq!(world.ask(node, request), Reply::of(expected), "{request}");
@@ -81,7 +81,8 @@ fn a_key_that_a_follower_hides_early_is_read_at_the_leader() {
         [follower, leader].map(|it| world.ask(it, "GET e") == Reply::of("v"))
     };
     assert_eq!(answers(None), [true, true]);
-    // Without the protection, the key is missing at one rack and then reappears at another rack.
+    // If a follower does not ask the leader about missing keys, its fast clock hides the key too
+    // early. The key then reappears at the leader.
     assert_eq!(answers(Some(Protection::LeadersMisses)), [false, true]);
 }
 
@@ -102,8 +103,9 @@ fn a_read_turns_away_from_a_frozen_store() {
     assert!(is_read_in_rack(&mut world, follower, "GET k", "v"));
 }
 
-/// A writer increases `a` and `b` together. The follower may answer the read of `a` itself, while
-/// the read of `b` is a miss and goes to the leader.
+/// Tests that a pipeline never reads a new value and then an old value. A writer increases `a` and
+/// `b` together. The follower may answer the read of `a` itself, while the read of `b` finds no key
+/// and goes to the leader.
 #[test]
 fn a_pipeline_never_sees_a_new_value_and_then_an_old_one() {
     let goes_back = |protection| {

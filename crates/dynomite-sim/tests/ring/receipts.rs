@@ -1,4 +1,5 @@
-//! A follower answers a write before its store has executed it.
+//! Tests followers that confirm a write as soon as they receive it, before their store has executed
+//! it.
 
 use dynomite_lifecycle::ProcessName;
 use dynomite_protocol::consistency::Consistency;
@@ -7,7 +8,8 @@ use dynomite_sim::time::ms;
 
 use crate::testbed::{Plan, Testbed};
 
-/// Returns a ring, and a follower that confirms writes on receipt, before its store executes them.
+/// Returns a ring, and a follower that confirms writes as they arrive, before its store executes
+/// them.
 fn after_a_run(level: Consistency) -> (Testbed, usize) {
     let mut world = Testbed::new(Plan {
         level,
@@ -80,8 +82,8 @@ fn no_leader_is_elected_without_a_write_that_a_dead_process_has_confirmed() {
         world.run(ms(8000));
         let read = world.ask(third, "GET k");
         assert_ne!(read, Reply::of("old"));
-        // If only the store was killed, its engine still has the write, so the two followers need
-        // not wait for their leader.
+        // Expect the new value only if just the store was killed. Its engine then still has the
+        // write, so the two followers need not wait for their leader.
         assert_eq!(
             read == Reply::of("new"),
             process == ProcessName::Store,

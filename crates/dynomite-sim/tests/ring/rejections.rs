@@ -1,4 +1,5 @@
-//! A leader's store replicates effects that every follower's store rejects.
+//! Tests writes that the leader's store executes and replicates, but that every follower's store
+//! rejects.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +10,8 @@ use test_tier::seeds;
 
 use crate::testbed::{Plan, Testbed};
 
-/// Half of the clients increment the faulty key, and the other half a normal counter.
+/// The next request of a client. Half of the clients increment the key whose writes the followers
+/// reject, and the other half increment a normal counter.
 fn count(client: usize, _: Option<&Operation>) -> String {
     if client.is_multiple_of(2) {
         format!("DECRBY {FAULTY_KEY} -1")
@@ -69,8 +71,9 @@ fn no_acknowledged_write_is_lost_if_the_leader_dies_during_a_repair() {
             world.ask(followers[1], &request);
             let numbers: Vec<_> = world.sent(&request).filter_map(Operation::number).collect();
             let distinct: BTreeSet<_> = numbers.iter().collect();
-            // After a lost write, the counter returns a number twice. After a repeated write, it
-            // skips more numbers than there were failed requests.
+            // Check for lost and repeated writes. After a lost write, the counter would return a
+            // number twice. After a repeated write, it would skip more numbers than there were
+            // failed requests.
             assert_eq!(distinct.len(), numbers.len(), "seed {seed}, {request}");
             assert_eq!(
                 distinct.last().copied(),

@@ -1,4 +1,5 @@
-//! The links between engines switch to new connections under load.
+//! Tests that engines can replace their connections under load without failing or repeating a
+//! request.
 
 use dynomite_engine::{Attempt, LinkId};
 use dynomite_protocol::consistency::Consistency::{DcOne, DcQuorum};
@@ -8,7 +9,8 @@ use crate::testbed::{Plan, Testbed};
 
 const ROUNDS: u32 = 6;
 
-/// Every client increments its own key, so the counts are exact even in the classical mode.
+/// Replaces all the engines' connections repeatedly while clients increment counters, and asserts
+/// the counts. Every client has its own key, so the counts are exact even without leaders.
 fn count_while_links_move(plan: Plan) -> Testbed {
     let mut world = Testbed::new(plan);
     let clients = world.clients_at(world.all().chain(world.all()));

@@ -1,8 +1,8 @@
-//! The keys of a donor, in a temporary file.
+//! Writes the keys of a donor's memcached to a temporary file, and reads them back in batches.
 //!
-//! memcached's LRU crawler holds locks while it waits for its reader, and the store's clients wait
-//! for those locks. So the listing must never be slowed down by a peer. It may also be too large
-//! for memory.
+//! memcached's LRU crawler, which lists the keys, holds locks while it waits for its reader. The
+//! store's clients wait for those locks. So a slow peer must never slow down the listing. The list
+//! goes to a file because it may be too large for memory.
 
 use std::io;
 use std::path::Path;
@@ -15,13 +15,16 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::connection::{Connection, Line, TIMEOUT};
 
-/// The maximum number of keys in a batch. Both sidecars hold that many keys in memory.
+/// The maximum number of keys in a batch. The sidecars of the donor and of the receiving node both
+/// hold a batch in memory.
 pub(super) const BATCH_KEYS: usize = 8192;
 
-/// A batch ends with the item that reaches this size, so that a slow copy still shows progress.
+/// A batch ends once the sizes of its items add up to this many bytes, so that a slow copy still
+/// shows progress.
 const BATCH_BYTES: u64 = 16 << 20;
 
-/// How long the crawler may be busy with expired items, another listing, or a growing hash table.
+/// How long to retry while memcached's LRU crawler is busy with expired items, another listing, or
+/// a growing hash table.
 const BUSY_TIMEOUT: Duration = Duration::from_mins(5);
 const BUSY_BACKOFF: Duration = Duration::from_millis(200);
 
@@ -98,11 +101,11 @@ impl KeyList {
 async fn begin(store: &mut Connection<impl AsyncRead + AsyncWrite>) -> io::Result<Line> {
     let began = Instant::now();
     while began.elapsed() < BUSY_TIMEOUT {
-        // Walk the hash table. A walk of the LRU lists would miss the items that clients access
-        // meanwhile.
+        // Walk the hash table, because a walk of the LRU lists would miss the items that clients
+        // access meanwhile.
         store.say("lru_crawler metadump hash").await?;
         let mut line = next_line(store).await?;
-        // Only newer releases send this line.
+        // Skip the `OK` line, which only newer releases of memcached send.
         if line.is("OK") {
             line = next_line(store).await?;
         }

@@ -1,7 +1,8 @@
-//! memcached as a node's store.
+//! Supports memcached as a node's store.
 //!
-//! memcached has no replication, so the two sidecars copy its items. On the donor, [`donation`]
-//! sends the items of a [`key_list`]. On the receiving node, [`fill`] stores them.
+//! memcached has no replication, so in a warm-up the sidecars copy the items. On the donor,
+//! [`donation`] sends the items whose keys are in a [`key_list`]. On the receiving node, [`fill`]
+//! stores them.
 
 mod client;
 mod connection;
@@ -49,8 +50,8 @@ impl Store for Memcached {
     fn ping(&self) -> Ping {
         Ping {
             request: b"stats\r\n",
-            // An engine at its connection limit still serves its clients, and a restart would only
-            // disconnect them.
+            // The connection limit counts as healthy, because the engine still serves its clients,
+            // and a restart would only disconnect them.
             healthy: &["STAT ", "SERVER_ERROR max number of clients"],
         }
     }

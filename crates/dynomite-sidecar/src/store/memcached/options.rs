@@ -1,4 +1,5 @@
-//! memcached's command line. The launcher reads it from a file, one argument on each line.
+//! Builds memcached's command line as the text of a file, with one argument on each line. The
+//! launcher (the parent process of the store) reads that file.
 
 use dynomite_api::contract::StoreSettings;
 use dynomite_api::settings::{SettingError, check_listed};
@@ -21,8 +22,8 @@ pub(super) fn text(store: &StoreSettings, site: &Site) -> Result<String, Setting
         // With a Unix socket, memcached opens no port.
         format!("--unix-socket={}\n", site.store_private_socket().display()),
         format!("--memory-limit={memory}\n"),
-        // The store must keep running as the same user as the sidecar. memcached uses this option
-        // only if it is started as root, and ignores it otherwise.
+        // The store must keep running as the same user as the sidecar. So if memcached is started
+        // as root, tell it to stay root. Any other user's memcached ignores this option.
         "--user=root\n".to_owned(),
     ];
     for (name, value) in &store.settings {

@@ -1,4 +1,5 @@
-//! Converts the reply to `stats` into the store's state for the lifecycle, and into metrics.
+//! Parses memcached's reply to `stats`. Converts it into metrics, and into the store state that the
+//! node's lifecycle (its state machine) needs.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,14 +13,15 @@ use crate::store::figures::{self, Figure};
 
 pub(super) const STATS: &str = "stats";
 
-/// memcached 1.6 has about a hundred fields.
+/// Limit on the fields in a reply to `stats`. memcached 1.6 has about a hundred fields.
 const FIELDS_LIMIT: usize = 1024;
 
-/// The replication id that the engine of a memcached ring reports in its cutover points.
+/// A constant replication id, because memcached has none. The engine of a memcached ring reports
+/// the same id when a warm-up switches from the copy to live writes.
 const HISTORY: &str = "memcached";
 
-/// These have the same names as the Redis metrics, so that dashboards and alerts work for both
-/// stores.
+/// The fields of `stats` that are exported as metrics. The metrics have the same names as those of
+/// Redis, so that dashboards and alerts work for both stores.
 const FIGURES: [Figure; 9] = [
     ("uptime", "uptime_seconds", "Time since the store started"),
     (
@@ -124,8 +126,8 @@ impl Stats {
 
     pub(super) fn donor(&self) -> io::Result<DonorObservation> {
         Ok(DonorObservation {
-            // The prefix keeps this id distinct from the local store's id: stores in two pods may
-            // have the same process id and start time.
+            // Add a prefix to keep the donor's id distinct from the local store's id, because
+            // stores in two pods may have the same process id and start time.
             run_id: format!("donor-{}", self.run_id()?),
             replication_id: HISTORY.to_owned(),
             offset: 0,

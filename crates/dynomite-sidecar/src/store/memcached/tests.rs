@@ -112,8 +112,8 @@ async fn sight(client: &mut dyn StoreClient) -> StoreInfo {
     }
 }
 
-/// Calls `act` whenever the fill waits for its donor. Wait 0 is before the listing, and wait 1 is
-/// after the first batch.
+/// A test hook that calls `act` whenever the key-by-key copy waits for its donor. `act` gets the
+/// number of the call: 0 before the keys are listed, and 1 after the first batch.
 struct Script<F> {
     act: F,
     waits: AtomicU64,
@@ -239,7 +239,8 @@ async fn a_copy_has_the_values_flags_and_lifetimes_of_its_donor_and_nothing_else
         let rest = format!("{} {flags}\r\n{value}", value.len());
         assert_eq!(donor.ask(connection::meta("ms", key, &rest)), "HD");
     }
-    // The local store rejects the first item as too large. The second key is "a\nflush_all\n".
+    // The copy must skip both items. The first is too large for the local store. The second has a
+    // key with newlines, "a\nflush_all\n" in base64.
     let skipped = format!("ms huge 1800000\r\n{large}{large}\r\nms YQpmbHVzaF9hbGwK 1 b\r\nx\r\n");
     assert_eq!(donor.ask(skipped), "HD|HD");
     copy(&donor, &own, |_| {}).await.unwrap();
@@ -265,8 +266,9 @@ async fn a_write_wins_whether_it_arrives_before_or_after_the_copy() {
     let Some((donor, own)) = Server::pair() else {
         return;
     };
-    // Each case: the write, then the expected item if the write arrives here before the copy, and
-    // if it arrives after the copy.
+    // Each case has a write and two expected replies to a later read. The first reply applies if
+    // the write reaches the local store before the copied item, and the second if it arrives
+    // afterwards.
     for (write, outcomes) in [
         ("delete k\r\n", ["EN", "EN"]),
         ("flush_all\r\n", ["EN", "EN"]),
@@ -365,7 +367,7 @@ async fn a_copy_fails_when_either_store_dies_half_way() {
     }
 }
 
-/// Fills a store from the recorded replies of a donor.
+/// Copies items into the store `own` from a fake donor, which sends the given `replies`.
 async fn replay(own: &Server, replies: &str) -> io::Result<()> {
     let donor = Connection::new(tokio::io::join(replies.as_bytes(), tokio::io::sink()));
     fill::run(

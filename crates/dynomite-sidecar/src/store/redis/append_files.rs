@@ -1,11 +1,13 @@
-//! The append-only files of a store, and the markers that record their flaws, such as a failed
-//! write.
+//! Finds the append-only files (AOF) of a store, and records which of them are flawed, for example
+//! by a failed write.
 //!
-//! A *mark* is an empty file in the store's directory, so it fits on a full volume, and moves with
-//! the store's files. Its name consists of the flaw and the flawed file, as in
-//! `failed.appendonly.aof.3.incr.aof`. An AOF rewrite removes the flawed file, which clears the
-//! flaw. Until the mark can be written to the volume, a *note* records the flaw: a file beside the
-//! launcher's socket.
+//! A flaw is recorded by a *mark*: an empty file in the store's directory. An empty file fits on a
+//! full volume, and moves with the store's files. The mark's name consists of the flaw and the
+//! flawed file, as in `failed.appendonly.aof.3.incr.aof`. An AOF rewrite removes the flawed file,
+//! which clears the flaw.
+//!
+//! Until the mark can be written to the volume, a *note* records the flaw. The note is a file in
+//! the pod's directory for sockets, outside the data volume.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -18,17 +20,19 @@ use dynomite_lifecycle::FileFlaw;
 use crate::site::Site;
 
 const FOLDER: &str = "appendonlydir";
-/// Redis 6 has only this file, and a rewrite gives the new file the same name.
+/// The only append-only file of Redis 6. A rewrite gives the new file the same name.
 const SINGLE: &str = "appendonly.aof";
-/// After a copy, a store appends to this file until its rewrite has ended.
+/// The file that a store appends to after a full sync, until its AOF rewrite has ended. The AOF
+/// manifest does not list this file.
 const UNLISTED: &str = "temp-appendonly.aof.incr";
 const MARKS: [(&str, FileFlaw); 2] = [
     ("failed.", FileFlaw::FailedWrite),
     ("loaded.", FileFlaw::Loaded),
 ];
 
-/// Serialises access to the marks. When a file is replaced, its mark is created before the new file
-/// gets its name, and another thread must not delete that mark as stale meanwhile.
+/// Serialises access to the marker files that record flaws. When an append-only file is replaced,
+/// its marker is created before the new file is renamed. Another thread must not delete that marker
+/// as stale meanwhile.
 static IN_USE: Mutex<()> = Mutex::new(());
 
 pub(super) struct AppendFiles {
@@ -37,7 +41,8 @@ pub(super) struct AppendFiles {
     _turn: MutexGuard<'static, ()>,
 }
 
-/// Records a failed write in the note. Does not touch the data volume, which may hang.
+/// Records a failed AOF write in the *note*, a marker file outside the data volume. Does not touch
+/// the data volume, which may hang.
 pub(super) fn note_failed_write(site: &Site) {
     if let Err(error) = File::create(site.failed_write_note()) {
         tracing::error!(%error, "cannot note the store's failed write");
@@ -77,8 +82,9 @@ impl AppendFiles {
         single + crate::volume::bytes_below(&self.store.join(FOLDER))
     }
 
-    /// Returns the flaw of the files, if any. Also converts a note into a mark, and removes the
-    /// marks of files that have been deleted.
+    /// Returns the flaw of the append-only files, if any. Flaws are recorded in marker files. This
+    /// also moves a temporary marker (the note) onto the data volume, and removes the markers of
+    /// deleted files.
     pub(super) fn flaw(&self) -> io::Result<Option<FileFlaw>> {
         let mut flaw = None;
         if self.note.exists() {
@@ -107,8 +113,8 @@ impl AppendFiles {
         Ok(flaw)
     }
 
-    /// Converts the note into a mark. The note is deleted first, so that a new note that the
-    /// launcher writes meanwhile is not lost.
+    /// Replaces the note (the temporary marker of a failed write) with a marker on the data volume.
+    /// Deletes the note first, so that a new note is not lost if another write fails meanwhile.
     fn keep_note(&self) -> io::Result<()> {
         fs::remove_file(&self.note)?;
         self.mark_last(FileFlaw::FailedWrite)

@@ -1,4 +1,4 @@
-//! Checks a Redis store, and carries out the lifecycle's commands.
+//! Checks the health of a Redis store, and executes the commands of the node's state machine on it.
 
 use async_trait::async_trait;
 use dynomite_api::contract::StoredPosition;
@@ -38,7 +38,8 @@ impl StoreClient for Client {
     }
 
     async fn applied_position(&mut self) -> StoredPosition {
-        // Changing the database is safe, because no other command on this connection depends on it.
+        // Changing the database is safe, because no other command on this connection depends on the
+        // selected database.
         let mut commands = redis::pipe();
         commands
             .cmd("SELECT")
@@ -85,10 +86,12 @@ impl Client {
         self.0.query(follow(self.0.site().replication())).await
     }
 
-    /// Makes the store a replica of the engine's feed. It is detached first, to get a replication
-    /// id of its own: with the donor's id, the donor could later do a partial resync from this
-    /// store, whose stream differs. Both commands are sent in one write, so that no key expires
-    /// while the store is briefly a primary.
+    /// Makes the store a replica of its own engine, which passes on the leader's writes.
+    ///
+    /// The store first runs `REPLICAOF NO ONE`, to get a replication id of its own. If it kept the
+    /// donor's id, the donor could later do a partial resync from this store, although their
+    /// streams differ. Both commands are sent in one write, so that no key expires while the store
+    /// is briefly a primary.
     async fn follow_feed(&mut self) -> Result<redis::Value, StoreError> {
         let mut both = redis::pipe();
         both.add_command(detach());

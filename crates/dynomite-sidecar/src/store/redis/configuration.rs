@@ -1,4 +1,5 @@
-//! The store's configuration: a `redis.conf` in which every argument is quoted.
+//! Generates the store's `redis.conf`, and quotes its arguments so that the store reads them back
+//! exactly.
 
 use std::fmt::Write as _;
 
@@ -13,7 +14,7 @@ use crate::site::Site;
 /// One line of the file: a name and its arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Directive {
-    /// In lower case.
+    /// The directive's name, in lower case.
     name: String,
     arguments: Vec<String>,
 }
@@ -27,12 +28,13 @@ impl Directive {
     }
 }
 
-/// The text of the store's configuration. An error says what to change in the resource.
+/// The text of the store's configuration. An error says what to change in the DynomiteCluster.
 pub(crate) fn store_conf(desired: &NodeDesired, site: &Site) -> Result<String, SettingError> {
     Ok(text(&store_directives(desired, site)?))
 }
 
-/// The configuration of a scratch store, which saves nothing and has no `maxmemory`.
+/// The configuration of a scratch store, a temporary store that verifies a backup or replays
+/// archived writes. It saves nothing and has no `maxmemory`.
 pub(crate) fn scratch_conf(site: &Site, databases: u32) -> String {
     let mut directives = place(site);
     directives.extend(replication(0, Persistence::None));
@@ -68,9 +70,9 @@ fn store_directives(desired: &NodeDesired, site: &Site) -> Result<Vec<Directive>
     for (name, value) in &desired.store.settings {
         let lines = store_lines(name, value, kept)?;
         let name = name.to_ascii_lowercase();
-        // A setting in the resource replaces our default. The output buffer limit is an exception:
-        // the last line for each client class wins, so our limit for replicas stays unless the
-        // resource sets that class.
+        // A setting in the DynomiteCluster replaces our default. The output buffer limit is an
+        // exception, because the last line for each client class wins. So our limit for replicas
+        // stays, unless the DynomiteCluster sets that class.
         directives.retain(|directive| directive.name != name || name == BUFFER_LIMIT);
         directives.extend(lines.into_iter().map(|arguments| Directive {
             name: name.clone(),
@@ -84,8 +86,8 @@ fn store_directives(desired: &NodeDesired, site: &Site) -> Result<Vec<Directive>
             &[&feed.ip().to_string(), &feed.port().to_string()],
         ));
     }
-    // Always configure all the clients' databases and the engine's own. A copy or old files may
-    // contain any of them, even in a ring that offers only database 0.
+    // Always configure all databases, those for clients and the engine's internal ones. A donor's
+    // copy or old files may contain any of them, even in a ring that offers only database 0.
     for directive in &mut directives {
         if directive.name == "databases"
             && let [count] = &mut directive.arguments[..]
@@ -117,9 +119,9 @@ fn place(site: &Site) -> Vec<Directive> {
 }
 
 /// The replication settings. A full sync starts at once and bypasses the donor's disk. It also
-/// bypasses this node's disk if the store is empty. With RDB persistence it goes through the disk,
-/// because the received file is the store's only file until the next save. Old data is freed in the
-/// background, or the store would block.
+/// bypasses this node's disk if the store is empty. With RDB persistence, however, the data goes
+/// through this node's disk, because the received file is the store's only file until the next
+/// save. Old data is freed in the background, so that the store does not block.
 fn replication(max_memory: u64, persistence: Persistence) -> Vec<Directive> {
     let load = match persistence {
         Persistence::Rdb => "disabled",
@@ -143,7 +145,8 @@ fn persistence(persistence: Persistence) -> Vec<Directive> {
     match persistence {
         Persistence::None => vec![
             Directive::new("appendonly", &["no"]),
-            // An RDB file that a full sync leaves behind would later be loaded as stale data.
+            // Delete the RDB file of a full sync, because the store would later load it as stale
+            // data.
             Directive::new("rdb-del-sync-files", &["yes"]),
             Directive::new("save", &[""]),
         ],

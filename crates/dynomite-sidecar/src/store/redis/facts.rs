@@ -1,24 +1,25 @@
-//! The facts that the lifecycle needs from a store's `INFO`.
+//! Extracts the facts that the node's state machine needs from a store's `INFO`.
 
 use dynomite_api::contract::{PORT_STORE_FEED, StoreFacts, StoreMake, StoreRole, StoredPosition};
 use dynomite_lifecycle::{AppendFile, DonorObservation, ReplicaLink, StoreInfo};
 use dynomite_protocol::store::Info;
 
 /// Whether the last rewrite of the append-only file failed and no rewrite is running. During a
-/// rewrite, the last status may be old.
+/// rewrite, the reported status may be outdated.
 fn log_failed(info: &Info<'_>) -> bool {
     let failed = info.text("aof_last_bgrewrite_status") == "err";
     info.flag("aof_enabled") && failed && !info.flag("aof_rewrite_in_progress")
 }
 
-/// Whether the store is a replica of its own engine's feed, which is the case while the node is a
-/// follower.
+/// Whether the store is a replica of its own engine. That is the case on a follower, whose engine
+/// passes on the leader's writes.
 pub(crate) fn follows_feed(info: &Info<'_>) -> bool {
     info.follows(PORT_STORE_FEED)
 }
 
-/// The store's role for the lifecycle. A store that replicates from its own engine counts as a
-/// primary: it copies no other node, and accepts every write that its engine passes on.
+/// The store's role as the node's state machine sees it. A store that replicates from its own
+/// engine counts as a primary, because it copies no other node, and accepts every write from its
+/// engine.
 fn role(info: &Info<'_>) -> Option<StoreRole> {
     match info.text("role") {
         "master" => Some(StoreRole::Primary),
@@ -28,8 +29,8 @@ fn role(info: &Info<'_>) -> Option<StoreRole> {
     }
 }
 
-/// The facts of the local store. `None` without a `run_id`, which ties facts to one run of a
-/// store.
+/// The facts of the local store. Returns `None` if `INFO` has no `run_id`, because facts are valid
+/// only for one run of the store's process.
 pub(crate) fn store(info: &Info<'_>, complaint: Option<String>) -> Option<StoreInfo> {
     let run_id = info.text("run_id");
     if run_id.is_empty() {
@@ -80,7 +81,8 @@ pub(crate) fn store(info: &Info<'_>, complaint: Option<String>) -> Option<StoreI
     })
 }
 
-/// The previous replication id and the last offset in it. `INFO` reports the next offset.
+/// The store's previous replication id, and the last offset under that id. `INFO` reports the next
+/// offset, so this subtracts 1.
 fn left(info: &Info<'_>) -> Option<(String, u64)> {
     let next: u64 = info.text("second_repl_offset").parse().ok()?;
     Some((info.text("master_replid2").to_owned(), next.checked_sub(1)?))
@@ -93,7 +95,8 @@ fn link(info: &Info<'_>) -> ReplicaLink {
         copying: info.flag("master_sync_in_progress"),
         bytes_done: info.number("master_sync_read_bytes"),
         bytes_total: (total > 0).then_some(total),
-        // The driver fills this in from the tunnel, which counts the full copies.
+        // `INFO` does not count full copies. The sidecar counts them as it relays the donor's
+        // stream, and fills in this field later.
         copies: 0,
         offset: info.number("slave_repl_offset"),
     }
@@ -199,7 +202,7 @@ mod tests {
         };
         let redis = PRIMARY.replace("7.0.15", "8.0.1");
         assert_eq!(facts(&redis), (Some(StoreMake::Redis), "8.0.1".to_owned()));
-        // Valkey first reports the Redis version that it is compatible with.
+        // Valkey reports a compatible Redis version first, which must not be taken for its own.
         let valkey = PRIMARY.replace(
             "7.0.15",
             "7.2.4\r\nserver_name:valkey\r\nvalkey_version:8.0.1",

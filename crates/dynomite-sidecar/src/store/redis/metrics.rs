@@ -1,11 +1,12 @@
-//! The metrics from a Redis store's `INFO`.
+//! Converts a Redis store's `INFO` into Prometheus metrics.
 
 use dynomite_protocol::database::Database;
 use dynomite_protocol::store::Info;
 
 use crate::store::figures::{self, Figure};
 
-/// The store metrics that Dynomite-manager exported, except those that come from the report.
+/// The fields of `INFO` that are exported as metrics. They cover the store metrics of Netflix's
+/// sidecar (Dynomite-manager), except those that this sidecar derives from its status report.
 const FIGURES: [Figure; 23] = [
     (
         "uptime_in_seconds",
@@ -182,7 +183,8 @@ mod tests {
         let once: BTreeSet<&str> = described.iter().copied().collect();
         assert_eq!(described.len(), once.len(), "described twice: {page}");
         dynomite_rig::metrics_page::check("Store", &page);
-        // An older store lacks some fields, and a missing field is not zero.
+        // An older store lacks some fields. Their metrics must be left out, and not reported as
+        // zero.
         let page = text(&Info::parse("expired_keys:1\r\n"));
         assert_eq!(page.lines().count(), 3, "{page}");
     }

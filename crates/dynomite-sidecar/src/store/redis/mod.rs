@@ -1,4 +1,4 @@
-//! Redis and Valkey.
+//! Supports Redis and Valkey as a node's store.
 
 mod append_files;
 pub mod backup;
@@ -31,8 +31,8 @@ use crate::site::Site;
 
 pub use relay::relay;
 
-/// The commands that a peer may send: those of a replica, and of a sidecar that reads its donor's
-/// offset.
+/// The commands that a peer may send to a donor's store. The peer's store needs the replication
+/// commands, and the peer's sidecar reads the donor's offset.
 pub(super) const PEER_RULES: Rules = Rules {
     argument_limit: 512,
     allows: |name, argument| match name {

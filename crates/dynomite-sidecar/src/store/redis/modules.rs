@@ -15,10 +15,11 @@ use crate::store::resp::connect_own;
 const TYPES: &str = "local page = redis.call('SCAN', ARGV[1], 'COUNT', 500) \
     for i, key in ipairs(page[2]) do page[2][i] = redis.call('TYPE', key).ok end return page";
 
-/// Defines the Lua function `definitions`.
+/// Lua code that defines the function `definitions`, which returns the definition of each search
+/// index.
 pub(crate) const DEFINITIONS: &str = include_str!("indexes.lua");
 
-/// The type in which valkey-search saves its indexes.
+/// The name of the module data type in which valkey-search saves its indexes.
 const VALKEY_INDEXES: &str = "Vk-Search";
 
 /// Returns which of the `sought` modules some key or index needs. The search stops once it has
@@ -111,8 +112,8 @@ async fn remedy_for(site: &Site, name: &str) -> RedisResult<Option<String>> {
         ..
     }) = DataType::named(name)
     else {
-        // The type is unknown to this release, but a newer version of a loaded module may define
-        // it.
+        // This release does not know the type. Accept it if the store has any module, because a
+        // newer version of that module may define the type.
         let may_have = !loaded(site).await?.is_empty() && name != VALKEY_INDEXES;
         let remedy =
             "no ring loads its module, so delete such keys and indexes where the data comes from";

@@ -1,4 +1,5 @@
-//! Relays a store's connection to its donor. Parses the stream, so that the gate can limit it.
+//! Relays a store's replication connection to its donor. Parses the donor's stream, so that the
+//! `Gate` can stop the stream at an exact replication offset.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,8 +11,9 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::copy_stream::{DATA_BUFFER, Gate, Passage, REPLY_BUFFER, garbled};
 
-/// Relays both ways until either end closes, and adds the donor's bytes to `count`. Fails on
-/// invalid replication data, or if the gate refuses the stream.
+/// Relays both ways until either end closes, and adds the donor's bytes to `count`. `gate` limits
+/// how far the store may replicate. Fails on invalid replication data, or if `gate` refuses the
+/// stream.
 pub async fn relay<D, S>(donor: D, store: S, gate: &Gate, count: &AtomicU64) -> io::Result<()>
 where
     D: AsyncRead + AsyncWrite,
@@ -39,7 +41,8 @@ async fn requests(
         if length == 0 {
             return Ok(());
         }
-        // Record the request before the donor can answer it.
+        // Record a `PSYNC` before forwarding it, so that the reply parser already expects the
+        // donor's answer.
         if let Some(psync) = requests.push(&buffer[..length]).map_err(garbled)? {
             let mut replies = replies.lock().unwrap_or_else(PoisonError::into_inner);
             replies.asked(psync);
@@ -91,7 +94,8 @@ async fn pass(
             while !rest.is_empty() {
                 let count = passage.claim(rest.len()).await.map_err(io::Error::other)?;
                 store.write_all(&rest.split_to(count)).await?;
-                // Flush now, because the gate may hold the next bytes for a long time.
+                // Flush now, because the next `claim` may wait a long time for permission to
+                // forward more bytes.
                 store.flush().await?;
             }
             return Ok(());
@@ -139,7 +143,8 @@ mod tests {
             }
         }
 
-        /// The store asks and the donor answers; both are passed on.
+        /// Sends `asks` from the store and `answers` from the donor, and checks that the relay
+        /// forwards both.
         async fn says(&mut self, asks: &str, answers: &str) {
             self.store.write_all(asks.as_bytes()).await.expect("open");
             let mut passed = vec![0; asks.len()];
@@ -240,7 +245,8 @@ mod tests {
         assert_eq!(through, Ok(()));
         between.takes("de").await;
         between.takes_nothing().await;
-        // A full resync is refused, because it would include writes beyond the cutover point.
+        // The relay refuses a full resync, because the copy would include writes beyond the offset
+        // at which the store must stop replicating.
         let mut other = Between::new(&gate);
         other
             .store

@@ -1,4 +1,5 @@
-//! The table of store settings and the rendered file, against real stores.
+//! Tests the table of known store settings, and the generated configuration file, against real
+//! stores.
 
 use std::path::Path;
 use std::process::Command;
@@ -13,7 +14,8 @@ use super::configuration::store_conf;
 use crate::fixture;
 use crate::store::connect;
 
-/// The answer to `CONFIG GET *` of a store that has started with these settings of a resource.
+/// Starts a store with these settings from a DynomiteCluster, and returns its reply to `CONFIG GET
+/// *`.
 async fn started_with(server: &Path, settings: SettingsByName) -> SettingsByName {
     let dir = tempfile::tempdir().unwrap();
     let (file, socket) = (dir.path().join("store.conf"), dir.path().join("store.sock"));
@@ -70,7 +72,7 @@ async fn every_store_starts_with_overridden_settings_and_lifted_limits() {
             "harmful".clone_into(value);
             matches!(treatment(name), Some(Treatment::Fixed(..)))
         });
-        // Redis 6.2 reports this setting, but does not read it from a file.
+        // Leave out this setting, because Redis 6.2 reports it but does not read it from a file.
         settings.remove("watchdog-period");
         let limits = [
             ("maxclients", "1"),

@@ -1,17 +1,18 @@
 //! Repairs append-only files: truncates an incomplete (*torn*) end that a crash has left, and
 //! removes holes between commands.
 //!
-//! A store itself truncates only the incomplete command, and then appends to the file. The start of
-//! the incomplete transaction stays, so the store would execute those commands at its next start:
+//! A store itself truncates only the incomplete command, and then appends to the file. If that
+//! command was in a transaction, the start of the transaction stays in the file. The store would
+//! then execute those leftover commands at its next start:
 //!
 //! ```text
 //!   after the crash       MULTI  INCR n  EX                          loads as n = 0
 //!   after catching up     MULTI  INCR n  MULTI  INCR n  EXEC         loads as n = 2
 //! ```
 //!
-//! After a short write, a store truncates its file but keeps its offset. So its next write leaves a
-//! *hole*, a run of zeros between two commands. A page that the disk has lost may look the same, so
-//! a file whose holes were removed is marked as flawed.
+//! After a partial write, a store truncates its file but keeps its write offset. So its next write
+//! leaves a *hole*, a run of zeros between two commands. A page that the disk has lost may look the
+//! same. So a file whose holes were removed is marked as flawed.
 //!
 //! A value may look like commands or a hole, so the file must be parsed from its start.
 
@@ -34,15 +35,16 @@ use crate::volume::make_room;
 const BUFFER_BYTES: usize = 64 << 10;
 /// Length limit for a line of the file, which holds only a length or an annotation.
 const LINE_BYTES: u64 = 1024;
-/// The free space that the node's record and the store's next writes need besides a repaired copy
-/// of the file.
+/// Free space to leave in addition to the repaired copy of a file. The sidecar's state file and the
+/// store's next writes need this space.
 const SPARE_BYTES: u64 = 64 << 10;
 
-/// Repairs a torn end and holes. Any other corruption is left as it is, because the store must
-/// refuse to load it.
+/// Truncates an incomplete end of the append-only files, and removes runs of zeros between
+/// commands. Any other corruption is left as it is, because the store must refuse to load it.
 pub(super) fn mend(site: &Site, desired: &NodeDesired) -> io::Result<Option<Unmended>> {
-    // Do not touch the files of a running store: the lifecycle repeats a start that takes long. A
-    // store listens before it opens its files, so a connection attempt detects it.
+    // Do not touch the files of a running store. A store may be running here, because the sidecar
+    // retries a slow start. A store listens before it opens its files, so a connection attempt
+    // detects it.
     let is_in_use = || UnixStream::connect(site.store_private_socket()).is_ok();
     if is_in_use() {
         return Ok(None);
@@ -61,9 +63,9 @@ pub(super) fn mend(site: &Site, desired: &NodeDesired) -> io::Result<Option<Unme
         let file = File::options().read(true).write(true).open(path)?;
         if desired.log.is_durable {
             // Sync the file and drop it from the page cache, so that the store loads only what is
-            // really on disk. The replica acknowledges whatever its store loads as durable. A
-            // killed store leaves unsynced bytes, and a failed sync leaves bytes in the cache that
-            // no later sync writes.
+            // really on disk. This matters because the replica reports everything that its store
+            // loads as durable. The cache may hold more than the disk: a killed store leaves
+            // unsynced bytes, and after a failed sync, no later sync writes those bytes.
             synced = synced.and(file.sync_data());
             let _ = fadvise(&file, 0, None, Advice::DontNeed);
         }
@@ -103,8 +105,8 @@ pub(super) fn mend(site: &Site, desired: &NodeDesired) -> io::Result<Option<Unme
     synced.map(|()| None)
 }
 
-/// Removes the holes by writing a copy and renaming it, so that a crash leaves either the old or
-/// the new file intact.
+/// Removes the holes (runs of zeros between commands) from a file. Writes a copy and renames it, so
+/// that a crash leaves either the old or the new file intact.
 fn remove_holes(
     files: &AppendFiles,
     path: &Path,
@@ -120,7 +122,8 @@ fn remove_holes(
             at = hole.end;
         }
         copy.set_permissions(facts.permissions())?;
-        // Keep the modification time, because a recovery uses it as the time of the last write.
+        // Keep the modification time, because the recovery from a total outage uses it as the time
+        // of the last write.
         copy.set_modified(facts.modified()?)?;
         copy.sync_all()?;
         files.mark(path, &fresh, FileFlaw::Loaded)?;
@@ -140,7 +143,7 @@ fn remove_holes(
 struct Scan {
     /// The offset after the last complete command that is not inside an unfinished transaction.
     whole: u64,
-    /// The holes before `whole`.
+    /// The runs of zeros between commands, before the offset `whole`.
     holes: Vec<Range<u64>>,
     /// Whether the bytes after `whole` are corrupt, and not merely an incomplete last write.
     is_damaged: bool,
@@ -270,8 +273,8 @@ impl<R: BufRead> Commands<R> {
             self.bytes.consume(taken);
             left -= taken;
         }
-        // Check the line ending, so that zeros that begin inside a value count as corruption, not
-        // as a hole.
+        // Check the line ending, so that zeros that begin inside a value count as corruption. Only
+        // zeros between two commands can be repaired.
         let mut end = [0; 2];
         self.bytes.read_exact(&mut end)?;
         if end == *b"\r\n" {

@@ -43,7 +43,8 @@ impl OwnStore {
                 Ok((redis::Value::SimpleString(_), redis::Value::BulkString(info))) => {
                     return Ok((String::from_utf8_lossy(&info).into_owned(), None));
                 }
-                // The replies are out of step, and would stay so on this connection.
+                // Drop the connection, because its replies no longer match the requests and never
+                // will again.
                 Ok(_) => self.connection = None,
                 Err(error) if error.is_timeout() => return Err(error),
                 Err(_) => {}
@@ -59,9 +60,9 @@ impl OwnStore {
         Ok((redis::from_redis_value(info).unwrap_or_default(), complaint))
     }
 
-    /// Reads the store's applied position, the last log entry that it has applied, which must be at
-    /// the end of the last reply to `commands`. Uses the connection of the last health check, and
-    /// so reaches the same run of the store.
+    /// Reads the store's applied position: the last log entry that the store has applied. The
+    /// position must be the last element of the last reply to `commands`. Uses the connection of
+    /// the last health check, so that the position comes from the same store process as that check.
     pub(crate) async fn applied_position(&mut self, commands: &Pipeline) -> StoredPosition {
         let Some(connection) = &mut self.connection else {
             return StoredPosition::Unread;
@@ -96,8 +97,8 @@ impl OwnStore {
         set.arg("SET").arg(name).arg(value);
         let why = match self.query(set).await {
             Ok(_) => return Ok(None),
-            // Only `ERR` is about the setting; `BUSY` and `LOADING` are not. The reply is safe to
-            // reveal, because it can quote only the setting.
+            // Only `ERR` means that the store rejects the setting; `BUSY` and `LOADING` do not. The
+            // reply is safe to show, because it can quote only the setting and no user data.
             Err(StoreError::Redis(error)) if error.code() == Some("ERR") => {
                 reply_text(&error).reveal().to_owned()
             }
@@ -109,8 +110,8 @@ impl OwnStore {
         Ok(Some((fault(known, &why), why)))
     }
 
-    /// Sends a command. Retries once on a new connection, because the old connection may belong to
-    /// an earlier run of the store.
+    /// Sends a command. Retries once on a new connection, because the store may have restarted
+    /// since the old connection was opened.
     pub(crate) async fn ask(&mut self, command: Cmd) -> RedisResult<redis::Value> {
         if let Some(connection) = &mut self.connection {
             match command.query_async(connection).await {
@@ -142,8 +143,9 @@ fn holds_something(answer: &redis::Value) -> bool {
     }
 }
 
-/// Classifies a refusal of `CONFIG SET`. Stores before Redis 7 call a startup-only setting
-/// "unsupported", just like an unknown setting.
+/// Classifies a refusal of `CONFIG SET`. `known` says whether `CONFIG GET` finds the setting. That
+/// is needed because stores before Redis 7 call a startup-only setting "unsupported", just like an
+/// unknown setting.
 fn fault(known: bool, why: &str) -> SettingFault {
     let at_start = ["immutable", "Unsupported CONFIG parameter"];
     if !known {
@@ -173,7 +175,8 @@ pub(crate) fn is_busy(error: &RedisError) -> bool {
     error.code() == Some("BUSY")
 }
 
-/// The observation for a health check that has failed with `error`.
+/// Converts the error of a failed health check into the state of the store: running a script, slow,
+/// or unreachable.
 pub(crate) fn miss(error: &RedisError) -> StoreObservation {
     if is_busy(error) {
         return StoreObservation::RunsScript;

@@ -7,7 +7,7 @@ use dynomite_protocol::acl::AclCommand;
 
 use crate::copy_stream::{Duplex, Tapped, pipe};
 
-/// The longest line of a request, bytes; replication needs far less.
+/// The length limit for a line of a request, in bytes. Replication needs far less.
 const LINE_LIMIT: usize = 512;
 
 const ARGUMENTS_LIMIT: u64 = 16;
@@ -15,7 +15,7 @@ const ARGUMENTS_LIMIT: u64 = 16;
 /// What a peer may send to a kind of store.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rules {
-    /// The longest argument, bytes.
+    /// The length limit for an argument, in bytes.
     pub(crate) argument_limit: u64,
     /// Whether a request is allowed, given its command name in lower case and its first argument.
     pub(crate) allows: fn(&str, &str) -> bool,
@@ -44,7 +44,8 @@ impl Rules {
     }
 }
 
-/// Parses requests as they pass, in pieces of any size.
+/// Parses and checks a peer's requests on their way to the store. The bytes may arrive in pieces of
+/// any size.
 #[derive(Debug)]
 struct Guard {
     rules: Rules,
@@ -82,8 +83,8 @@ impl Guard {
             self.missing = number(line, '*')?;
             return limit(self.missing, ARGUMENTS_LIMIT, "request");
         }
-        // Older replicas send inline commands. A bare newline is the keepalive of a replica that is
-        // loading.
+        // Treat any other line as an inline command, which older replicas send. An empty line is
+        // the keepalive of a replica that is loading.
         self.words = line
             .split_ascii_whitespace()
             .take(2)
@@ -153,7 +154,8 @@ mod tests {
     use super::*;
     use crate::store::redis::PEER_RULES;
 
-    /// Splits the text at every position; all splits must give the same result.
+    /// Whether the filter allows `text`. Tries the text split in two at every position, and asserts
+    /// that all splits give the same result.
     fn passes(text: &[u8]) -> bool {
         let outcome = |cut: usize| {
             let mut guard = PEER_RULES.filter();

@@ -1,4 +1,4 @@
-//! What the stores that speak Redis' protocol have in common.
+//! Connects to and queries the stores that speak Redis' protocol (RESP).
 
 pub(super) mod connection;
 pub(super) mod filter;
@@ -24,13 +24,13 @@ pub(super) const PING: super::Ping = super::Ping {
     request: b"*1\r\n$4\r\nPING\r\n",
     healthy: &[
         "+PONG",
-        // A store that cannot save still serves reads.
+        // This counts as healthy, because a store that cannot save still serves reads.
         "-MISCONF",
-        // An engine at its connection limit still serves its clients, and a restart would only
-        // disconnect them.
+        // The connection limit counts as healthy, because the engine still serves its clients, and
+        // a restart would only disconnect them.
         "-ERR max number of clients",
-        // A long-running script is not the engine's fault. The store's own health check deals with
-        // such a script.
+        // This counts as healthy, because a long-running script is not the engine's fault. The
+        // store's own health check deals with such a script.
         "-BUSY ",
     ],
 };
@@ -48,7 +48,7 @@ pub enum StoreError {
 
 pub async fn connect(address: ConnectionAddr) -> RedisResult<MultiplexedConnection> {
     let mut info = address.into_connection_info()?;
-    // Send no extra commands: the store may be of any vendor and version.
+    // Skip `CLIENT SETINFO`, because the store may be of any vendor and version.
     let settings = info.redis_settings().clone().set_skip_set_lib_name();
     info = info.set_redis_settings(settings);
     let config = AsyncConnectionConfig::new()
@@ -85,7 +85,8 @@ pub(super) fn reply_text(error: &RedisError) -> Hidden {
     }
 }
 
-/// Connects to this node's store, whether its socket is private or exposed.
+/// Connects to this node's store. Its socket is either at the private path, which only the sidecar
+/// uses, or at the path that the engine connects to.
 pub(super) async fn connect_own(site: &Site) -> RedisResult<MultiplexedConnection> {
     match connect(ConnectionAddr::Unix(site.store_private_socket())).await {
         Ok(connection) => Ok(connection),
@@ -100,8 +101,8 @@ pub(super) async fn info(socket: &Path) -> Option<String> {
     redis::cmd("INFO").query_async(&mut connection).await.ok()
 }
 
-/// The `INFO` of this node's store. The timeout is short, so that a busy store does not delay the
-/// read of its donor for long.
+/// The `INFO` of this node's store. The timeout is short, so that a busy local store does not delay
+/// the check of a donor for long.
 async fn own_info(site: &Site) -> Result<String, StoreError> {
     let ask = async {
         redis::cmd("INFO")
@@ -119,8 +120,8 @@ pub(super) async fn check_release(
     begins_copy: impl Fn() -> bool,
 ) -> Result<(), DonorError> {
     let own = own_info(site).await;
-    // Check beforehand, because a store drops its data before it finds out that it cannot read the
-    // copy.
+    // Check the versions before the copy, because a store drops its data before it finds out that
+    // it cannot read the copy.
     match (own.map(|own| Info::parse(&own).release()), donor.release()) {
         (Ok(Some(own)), Some(donor)) => own.reads(donor)?,
         (Err(error), _) if begins_copy() => return Err(DonorError::OwnStore(error)),
@@ -141,7 +142,7 @@ pub(super) async fn donor_info(site: &Site) -> Result<(String, Option<String>), 
             ping.query_async::<redis::Value>(&mut beside),
             info.query_async::<String>(&mut connection),
         );
-        // A store that refuses writes also replies to PING with an error.
+        // Keep an error reply to PING, because it shows that the donor's store refuses writes.
         let refuses = ping.err().filter(is_reply).map(|error| describe(&error));
         info.map(|text| (text, refuses))
     };

@@ -31,7 +31,8 @@ pub(super) fn judge(writes: &[Call], sight: &Sight) -> Result<(), String> {
             .iter()
             .filter(|it| it.word(0) == "LPOP" && sight.may_show(it))
     };
-    // A pop with an unknown outcome may have removed any one element.
+    // Allow one missing element for each `LPOP` with an unknown outcome, because that pop may have
+    // removed any element.
     let mut unknown_pops = pops().filter(|it| !it.is_acknowledged());
     for write in writes {
         let Some(count) = count(write, sight.text.unwrap_or_default()) else {

@@ -1,5 +1,6 @@
-//! Clients in all datacenters that write the same keys as local writes, and the checks of the
-//! results.
+//! Simulates clients in all datacenters that write the same keys, and checks the results. The
+//! datacenters use local writes: a follower datacenter acknowledges a write itself, and sends it to
+//! the home later.
 //!
 //! | keys | commands | judged by |
 //! |---|---|---|
@@ -26,7 +27,7 @@ use crate::ring::{Operation, Reply, Ring};
 use crate::store::execute_alone;
 use crate::time::unix_millis;
 
-/// A guarantee that no longer applies to a write, because a fault has hit that write.
+/// A violation that the checks allow for one write, because a fault has hit that write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Excuse {
     /// The write may be lost. It must still take effect at most once.
@@ -48,7 +49,8 @@ pub(crate) struct Origin {
     pub(crate) writes_locally: bool,
 }
 
-/// A request with its reply, its origin, and the guarantees that faults have lifted for it.
+/// A request with its reply, its origin, and the violations that are allowed for it because of
+/// faults.
 #[derive(Clone, Copy)]
 pub(crate) struct Call<'a> {
     operation: &'a Operation,
@@ -140,7 +142,8 @@ impl Sight<'_> {
 #[derive(Default)]
 pub(crate) struct Regions {
     requests: Requests,
-    /// The origin and the excuses of each request, by its index in the ring's operations.
+    /// For each request, by its index in `ring.operations`: where it was sent, and which violations
+    /// are allowed for it.
     sent: BTreeMap<usize, (Origin, Vec<Excuse>)>,
 }
 
@@ -163,7 +166,7 @@ impl Regions {
         })
     }
 
-    /// Lifts a guarantee for those of the requests so far for which `concerns` is true.
+    /// Allows the violation `excuse` for each request sent so far for which `concerns` is true.
     pub(crate) fn excuse(&mut self, ring: &Ring, excuse: Excuse, concerns: impl Fn(&Call) -> bool) {
         let chosen: Vec<bool> = self
             .calls(ring)
@@ -174,14 +177,15 @@ impl Regions {
         }
     }
 
-    /// Checks the replies, and the data of datacenters that have settled.
+    /// Checks the replies to all requests, and the final data in the stores. Call this when all
+    /// datacenters have settled.
     pub(crate) fn judge(&self, ring: &Ring) -> Result<(), String> {
         let mut by_key: BTreeMap<&str, Vec<Call>> = BTreeMap::new();
         for call in self.calls(ring) {
             by_key.entry(call.operation.word(1)).or_default().push(call);
         }
-        // Report the first violation for each family of keys, so that one bug does not hide
-        // another.
+        // Report the first violation for each key prefix, such as `sum` or `queue`, so that one bug
+        // does not hide another.
         let mut faults = BTreeMap::new();
         for (key, calls) in by_key {
             if let Err(what) = judge_key(ring, key, &calls) {
@@ -201,7 +205,7 @@ fn family(key: &str) -> &str {
     key.trim_end_matches(|it: char| !it.is_alphabetic())
 }
 
-/// What the settled stores answer to a read of one key.
+/// The reply that the stores' final data gives to `request`, which reads `key`.
 pub(crate) fn stored_reply(ring: &Ring, key: &str, request: &str) -> Reply {
     let item = ring.item(key).map(|it| (key.to_owned(), it.clone()));
     Reply::parse(&execute_alone(

@@ -1,5 +1,5 @@
-//! Checks that the later of two writes that replace or delete a key wins, and that a lock has at
-//! most one owner.
+//! Checks that the last writer wins when datacenters replace or delete the same key, and that a
+//! lock has at most one owner.
 
 use super::{Call, Sight};
 use crate::history::check;

@@ -1,5 +1,5 @@
-//! Generates the random requests of the datacenters. Each key gets only a few requests, so that a
-//! run ends with many final values to check.
+//! Generates the random requests that clients send in linked datacenters. Each key gets only a few
+//! requests, so that a run ends with many final values to check.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,8 @@ use super::family;
 use crate::random::Random;
 use crate::ring::Ring;
 
-/// The families of shared keys, each with the number of requests that one key gets.
+/// The prefixes of the keys that all datacenters write, each with the number of requests that one
+/// key gets.
 const SHARED: [(&str, u32); 10] = [
     ("sum", 24),
     ("sum", 24),
@@ -66,10 +67,11 @@ struct Session {
 
 #[derive(Default)]
 pub(super) struct Requests {
-    /// The number of requests so far for each family of shared keys.
+    /// For each prefix of shared keys, the number of requests so far.
     counts: BTreeMap<&'static str, u32>,
     sessions: BTreeMap<(usize, u64), Session>,
-    /// The last operation of each datacenter that has added a field or a member.
+    /// For each datacenter and key prefix, the index of the last request that has added a hash
+    /// field or a set member. A later request may remove that element again.
     additions: BTreeMap<(usize, &'static str), usize>,
 }
 
@@ -101,8 +103,8 @@ fn fill(ring: &mut Ring, pattern: &str, key: &str, digit: u32) -> String {
 }
 
 impl Requests {
-    /// The request for the ring's next operation; `None` if the chosen session cannot send a
-    /// request now.
+    /// A random request, which the caller must send next. `None` if the randomly chosen session
+    /// still waits for a reply, or cannot send its request during a partition.
     pub(super) fn next(&mut self, ring: &mut Ring, datacenter: usize) -> Option<String> {
         if ring.random.one_in(2) {
             self.of_session(ring, datacenter)
@@ -129,8 +131,8 @@ impl Requests {
             }
         }
         let pattern = any_pattern(&mut ring.random, session.first);
-        // These commands need the home, so they would fail during a partition, and a failed write
-        // ends the session.
+        // Skip these commands during a partition. They need the home, so they would fail, and a
+        // failed write ends the session.
         if ring.is_partitioned()
             && matches!(pattern, "LPOP k" | "GETSET k n")
             && session.requests > 0

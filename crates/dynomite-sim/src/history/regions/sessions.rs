@@ -1,8 +1,9 @@
 //! Checks that a key which gets one request at a time behaves as in a single store.
 //!
-//! A request takes effect at some time between its call and its reply. So one model store executes
-//! it at the time of the call, and another at the time of the reply. The check of a key stops as
-//! soon as its value could depend on the exact time, or on a failed write.
+//! A request takes effect at some time between its call and its reply. So the check uses two model
+//! stores: one executes each request at the time of the call, and the other at the time of the
+//! reply. The check of a key stops as soon as its value could depend on the exact time, or on a
+//! failed write.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -13,8 +14,8 @@ use crate::ring::{Reply, Ring};
 use crate::store::{Keys, execute_alone};
 use crate::time::unix_millis;
 
-/// The home has executed a write and replied through one rack. For this long, the other racks of
-/// that datacenter may not have the write yet.
+/// How far the racks of a follower datacenter may lag behind each other. After one rack has
+/// returned the home's reply to a write, the other racks may lack that write for this long.
 const MAX_RACK_LAG: Duration = Duration::from_millis(50);
 
 struct Models<'a> {
@@ -89,8 +90,8 @@ pub(super) fn judge(ring: &Ring, key: &str, calls: &[Call]) -> Result<(), String
         if is_unsure || !call.is_read() && (!call.is_owed() || call.has(Excuse::Overtaking)) {
             return Ok(());
         }
-        // The reply to a local write is not compared: it comes from one rack, which may not have
-        // the previous write yet.
+        // Do not compare the reply to a write that the datacenter acknowledges itself. That reply
+        // comes from one rack, which may not have the previous write yet.
         let is_exact = call.origin.is_quorum && (call.is_read() || call.goes_home());
         let old_end = models.expiry().map(|it| *it.end());
         models

@@ -1,4 +1,4 @@
-//! Faults that linked datacenters must survive without an administrator, and without losing a
+//! Tests that linked datacenters survive faults without an administrator, and without losing a
 //! write. A *side* is a datacenter that follows the home.
 
 use dynomite_api::contract::OrderRole;
@@ -54,8 +54,8 @@ fn short_outage(all: &mut Federation) -> Result<(), String> {
     all.expect_no_copy_since(copies)
 }
 
-/// Cuts a following datacenter off until the home's backlog overflows, and then waits until that
-/// datacenter begins a full copy of the home.
+/// Cuts the follower datacenter `side` off until the home's replication backlog overflows. Then
+/// waits until that datacenter begins a full copy of the home.
 pub(super) fn overflow_backlog(all: &mut Federation, side: usize) -> Result<(), String> {
     let copies = all.ring.distant_copies;
     all.cut_off(side);
@@ -66,7 +66,8 @@ pub(super) fn overflow_backlog(all: &mut Federation, side: usize) -> Result<(), 
         }
         all.steps(400)?;
     }
-    // A backlog in memory is too large to fill here, but a roll empties it.
+    // Without volumes, the replication backlog is in memory and too large to fill here. So restart
+    // the home's pods instead, which empties the backlog.
     if !all.config(side).persistent {
         roll(all, &[all.home()])?;
     }
@@ -82,8 +83,8 @@ fn long_outage(all: &mut Federation) -> Result<(), String> {
     if all.random.one_in(2) {
         all.pause(0, 1500)?;
         let victim = all.random.choose(&[all.home(), side]);
-        // Without volumes, spare the home, because its roll from `overflow_backlog` may still be
-        // running.
+        // Without volumes, spare the home, because the rolling restart that `overflow_backlog` has
+        // begun may still be running there.
         let victim = if all.config(side).persistent {
             victim
         } else {
@@ -158,7 +159,8 @@ fn home_restart(all: &mut Federation) -> Result<(), String> {
     expect_no_distant_copy_since(all, copies)
 }
 
-/// Rolls a home with a single rack, which restarts all replicas of a token at once.
+/// Restarts the pods of a home that has a single rack. Each restart then takes down the only
+/// replica of a token in the home.
 fn single_rack_home(all: &mut Federation) -> Result<(), String> {
     let copies = all.ring.copies;
     all.name_home(2, 2, 2, false);
@@ -187,8 +189,8 @@ fn two_troubles(all: &mut Federation) -> Result<(), String> {
     all.settle()
 }
 
-/// Corrupts files while a following datacenter is cut off, so that it later needs the corrupt
-/// backlog to catch up.
+/// Corrupts engine files while a follower datacenter is cut off. That datacenter may then need a
+/// corrupt replication backlog to catch up.
 fn damaged_files(all: &mut Federation) -> Result<(), String> {
     let side = all.any_side();
     all.cut_off(side);
@@ -269,7 +271,7 @@ impl World {
         }
     }
 
-    /// Removes the leader's pod. A following datacenter has no leader, so it loses a random pod.
+    /// Removes the leader's pod. A follower datacenter has no leader, so it loses a random pod.
     pub(super) fn kill_leader(&mut self) {
         let any = self.any_node();
         let leader = self
@@ -278,7 +280,8 @@ impl World {
         self.remove_pod(&leader.map_or(any, |node| node.name.clone()));
     }
 
-    /// A pod crashes, and a bit flips in its hard state or in each file of its backlog.
+    /// Crashes a random pod, and flips a bit in its Raft hard state or in each file of its
+    /// replication backlog.
     fn damage_files(&mut self) {
         let (name, hits_hard_state) = (self.any_node(), self.random.one_in(2));
         self.remove_pod(&name);

@@ -1,5 +1,5 @@
-//! The scenario in which linked rings are rescaled to more nodes, and a datacenter is added. The
-//! rings are linked through link Secrets.
+//! Tests that linked rings can be rescaled to more nodes, and that a datacenter can be added. The
+//! rings are linked by exchanging Secrets.
 
 use dynomite_api::crd::HomeSpec;
 use dynomite_planner::{SourceName, SourceObject};
@@ -10,8 +10,8 @@ use crate::history::check;
 use crate::scenario::SETTLE_TIMEOUT_MS;
 use crate::world::DATACENTERS;
 
-/// `SIDE` is the first home, and its spec stays stale when `HOME` takes over. `NEW` is the
-/// datacenter that is added last.
+/// The indexes of the three datacenters. `SIDE` is the home at first, and its spec is not updated
+/// when `HOME` takes over. `NEW` is the datacenter that is added last.
 const SIDE: usize = 0;
 const HOME: usize = 1;
 const NEW: usize = 2;
@@ -32,8 +32,8 @@ pub(super) fn growth(all: &mut Federation, [side, home, new]: Configs) -> Result
     all.add(home);
     all.link();
     exchange_secrets(all, |_| Ok(()))?;
-    // Move the home first, so that the tokens that the rescale adds start in an epoch after the
-    // first.
+    // Move the home before the rescale, so that the new tokens start when the home's epoch (which
+    // counts the changes of the home) is already above 1.
     all.name_home(HOME, HOME, 2, false);
     edit_side(all, |it| it.local_writes = true);
     all.settle()?;
@@ -82,8 +82,8 @@ pub(super) fn growth(all: &mut Federation, [side, home, new]: Configs) -> Result
     Ok(())
 }
 
-/// Asks the following ring to detach while it has pending local writes. It must not detach until
-/// they are delivered.
+/// Asks the follower ring to detach from the home while it has acknowledged writes that the home
+/// lacks. Checks that it does not detach until those writes are delivered.
 fn detach(all: &mut Federation) -> Result<(), String> {
     let is_detached = |all: &mut Federation| {
         let mut conditions = all.status(SIDE).into_iter().flat_map(|it| &it.conditions);
@@ -114,8 +114,8 @@ fn set_size(all: &mut Federation, datacenter: usize) {
     all.at(datacenter, |world| world.set_size(SIZE));
 }
 
-/// Keeps copying all link Secrets between the datacenters until the rings are in sync. `holds` is
-/// checked at each step.
+/// Keeps copying the Secrets that link the rings between all datacenters, until the rings are in
+/// sync. Checks the condition `holds` at each step.
 fn exchange_secrets(
     all: &mut Federation,
     holds: impl Fn(&Federation) -> Result<(), String>,

@@ -19,8 +19,8 @@ pub(super) fn join(all: &mut Federation, [home, sides @ ..]: Configs) -> Result<
         all.add(config);
         all.link();
         all.cut_off(side);
-        // The longest outage is over a minute, because a new ring without a home would have started
-        // serving by then.
+        // Make the longest outage over a minute, because a new ring without a home would have
+        // started serving by then.
         let heals_at = since + all.random.choose(&[0, 8000, 75_000]);
         let mut lack = None;
         all.until("the new datacenter is ready", SETTLE_TIMEOUT_MS, |all| {
@@ -43,8 +43,8 @@ pub(super) fn join(all: &mut Federation, [home, sides @ ..]: Configs) -> Result<
     })
 }
 
-/// Three rings with different data get a home. The home's data must win, and the other datacenters
-/// must keep their old files aside.
+/// Links three rings that have different data, and makes one of them the home. The home's data must
+/// win, and the other datacenters must keep their old files aside.
 pub(super) fn naming(all: &mut Federation, configs: Configs) -> Result<(), String> {
     all.application.races = None;
     for config in configs {

@@ -1,4 +1,4 @@
-//! Scenarios with three datacenters: how they are configured, and how each must end.
+//! Configures and runs the scenarios with three datacenters, and checks their final state.
 
 mod faults;
 mod growth;
@@ -22,7 +22,8 @@ const WRITE_EVERY: u64 = 6;
 type Configs = [WorldConfig; 3];
 type Play = fn(&mut Federation, Configs) -> Result<(), String>;
 
-/// Seed 1 gives the default rings. Seeds 2 to 4 together cover each variation of the rings once.
+/// The configurations of the three datacenters for a seed. Seed 1 gives the defaults. Seeds 2 to 4
+/// together cover each variation once, such as a ring without volumes.
 fn configs(databases: &'static [u8], seed: u64, without: Without) -> Configs {
     let usual = WorldConfig {
         nodes: if seed % 5 == 3 { 2 } else { 1 },
@@ -42,7 +43,8 @@ fn configs(databases: &'static [u8], seed: u64, without: Without) -> Configs {
     [usual.clone(), usual, third]
 }
 
-/// `None` for a scenario of a single datacenter.
+/// The function that plays a scenario with several datacenters. `None` for a scenario of a single
+/// datacenter.
 pub(super) fn play_of(scenario: Scenario) -> Option<Play> {
     Some(match scenario {
         Scenario::DatacenterJoins => joining::join,
@@ -88,7 +90,8 @@ pub(super) fn configs_of(
     configs
 }
 
-/// `None` for a scenario of a single datacenter.
+/// Runs a scenario with several datacenters, and checks its final state. Returns `None` for a
+/// scenario of a single datacenter.
 pub(super) fn run(
     databases: &'static [u8],
     scenario: Scenario,

@@ -1,8 +1,8 @@
-//! Scenarios in which an administrator promotes a datacenter by force. The promoted datacenter is
+//! Tests that an administrator can make a datacenter the home by force. The promoted datacenter is
 //! called the *heir*.
 //!
-//! The clients send no racing requests here. So each write creates one key, and counting keys
-//! counts writes.
+//! The clients write no shared keys here. So each write creates one key, and the number of keys is
+//! the number of writes.
 
 use std::collections::BTreeSet;
 
@@ -40,7 +40,8 @@ pub(super) fn promotion(all: &mut Federation, configs: Configs) -> Result<(), St
     }
     all.at(0, |world| world.set_zones(false));
     if all.config(heir).persistent && all.random.one_in(3) {
-        // Restart the heir's pods, so that it has only the data in its files.
+        // Restart the pods of the datacenter that is about to be promoted, so that it has only the
+        // data in its files.
         all.at(heir, World::remove_all_pods);
         all.pause(0, 12_000)?;
     }
@@ -72,8 +73,8 @@ pub(super) fn promotion(all: &mut Federation, configs: Configs) -> Result<(), St
         format!("{why}\nit counts {counted:?}")
     })?;
     all.expect_kept(0, &undelivered)?;
-    // Excuse these keys too, because one of the last writes may have reached the third datacenter
-    // but not the heir.
+    // Also allow the loss of these keys, because one of the last writes may have reached the third
+    // datacenter but not the promoted datacenter.
     all.ledger
         .excuse(&undelivered.iter().map(String::as_str).collect());
     Ok(())
@@ -89,7 +90,7 @@ fn expect_last_write(all: &mut Federation, side: usize) -> Result<(), String> {
         .filter(|it| keys.contains(it.word(1)))
         .last();
     let called = last.ok_or("no write has arrived")?.called;
-    // The status rounds times down to whole seconds.
+    // Compare whole seconds, because the status rounds times down.
     let [from, to] = [called, called + ms(MAX_LAG_MS)].map(|it| shown(it, 0).as_second());
     all.until(
         &format!("the status dates the last write at {called:?}"),
@@ -137,8 +138,8 @@ pub(super) fn emptied_home(all: &mut Federation, configs: Configs) -> Result<(),
     if all.random.one_in(2) {
         all.cut_off(0);
     }
-    // Make the oracle treat the home as a follower, so that its data loss excuses nothing: the
-    // other datacenters still have all writes.
+    // Make the checks treat the home as a follower, so that they allow no lost write when it loses
+    // its data. The other datacenters still have all writes.
     all.config(0).follows = true;
     all.at(0, World::lose_all_data);
     all.set_load(super::WRITE_EVERY);
@@ -160,7 +161,7 @@ pub(super) fn emptied_home(all: &mut Federation, configs: Configs) -> Result<(),
 }
 
 impl Federation {
-    /// Promotes a datacenter by force, and lets it take writes.
+    /// Makes the datacenter `heir` the home by force, and lets it accept writes for a few seconds.
     pub(super) fn promote(&mut self, heir: usize, epoch: u16) -> Result<(), String> {
         self.name_home(heir, heir, epoch, true);
         self.until(
@@ -182,8 +183,8 @@ impl Federation {
             .collect()
     }
 
-    /// Checks that a datacenter with volumes still has these keys in the files that it has moved
-    /// aside.
+    /// Checks that a datacenter with volumes still has these keys. They must be in the old files
+    /// that its nodes have moved aside before copying the home.
     pub(super) fn expect_kept(
         &mut self,
         datacenter: usize,
@@ -201,7 +202,7 @@ impl Federation {
         )
     }
 
-    /// Excuses the loss of the writes that the clients of a datacenter have sent since `since`, in
+    /// Allows the loss of the writes that the clients of a datacenter have sent since `since`, in
     /// milliseconds.
     pub(super) fn excuse_writes(&mut self, datacenter: usize, since: u64) {
         let writes = self

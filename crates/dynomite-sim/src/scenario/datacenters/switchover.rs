@@ -1,5 +1,5 @@
-//! Scenarios with a planned switchover of the home to another datacenter, the *heir*. No write may
-//! be lost, and the history must stay linearizable.
+//! Tests a planned switchover of the home to another datacenter, the *heir*. No write may be lost,
+//! and the requests must stay linearizable.
 
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use crate::time::ms;
 use crate::world::World;
 
 const MAX_WRITE_LATENCY: Duration = ms(2000);
-/// The time from the change of a spec until all replicas have their new role, in milliseconds.
+/// The time allowed from the change of a spec until all replicas have their new role, in
+/// milliseconds.
 const SWITCHOVER_TIMEOUT_MS: u64 = 10_000;
 
 /// A write of a client that retries once, without a delay.
@@ -80,7 +81,8 @@ fn follow_up(all: &mut Federation, attempts: &mut Vec<Attempt>) -> Result<(), St
 
 pub(super) fn troubled(all: &mut Federation, configs: Configs) -> Result<(), String> {
     all.begin(configs)?;
-    // A home with one rack would lose writes in any crash.
+    // Do not move the home to a datacenter with one rack, because it would lose writes in any
+    // crash.
     let last = if all.config(2).racks > 1 { 2 } else { 1 };
     for (epoch, heir) in [(2, 1), (3, 0), (4, last), (5, 0)] {
         let former = all.home();
@@ -116,8 +118,9 @@ pub(super) fn troubled(all: &mut Federation, configs: Configs) -> Result<(), Str
     })
 }
 
-/// The heir loses its data, and misses the *seal*, the log entry with which the old home stops
-/// taking writes. So the heir must copy an old home that accepts no more writes.
+/// Tests a switchover in which the future home loses its data. It also misses the log entry with
+/// which the old home stops accepting writes. So the future home must copy an old home that accepts
+/// no more writes.
 fn emptied_heir(all: &mut Federation) -> Result<(), String> {
     all.name_home(1, 1, 6, false);
     all.until("the home hands over", SWITCHOVER_TIMEOUT_MS, |all| {
@@ -127,7 +130,8 @@ fn emptied_heir(all: &mut Federation) -> Result<(), String> {
     })?;
     all.cut_off(1);
     all.at(1, World::lose_all_data);
-    // Wait long enough for the oracle to check the condition `Available`.
+    // Wait long enough for the simulation to compare the condition `Available` with the clients'
+    // replies.
     all.steps(18_000)?;
     all.ring.heal_network();
     all.settle()

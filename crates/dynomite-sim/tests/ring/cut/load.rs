@@ -1,4 +1,5 @@
-//! Clients that write their own keys, and the faults that are injected meanwhile.
+//! Provides the load and the faults for the tests of a warm-up's cutover. Each client writes only
+//! its own keys.
 
 use std::time::Duration;
 
@@ -78,7 +79,7 @@ impl Client {
     }
 }
 
-/// The faults to inject besides delays.
+/// Which kinds of fault a run injects, besides network delays.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Troubles {
     /// Connections between nodes break, and pairs of nodes cannot connect for a while.
@@ -87,9 +88,9 @@ pub(super) struct Troubles {
     pub(super) congestion: bool,
     /// Connections to stores break, and stores refuse writes.
     pub(super) stores: bool,
-    /// The coordinator whose process crashes and restarts.
+    /// The node whose process crashes and restarts while it forwards its clients' writes.
     pub(super) crash: Option<usize>,
-    /// The donor that is killed.
+    /// The index of a donor to kill during the run.
     pub(super) donor: Option<usize>,
 }
 

@@ -1,6 +1,7 @@
-//! Tests the numbered writes of the classical mode, and the *exact cut*: the cutover from a donor's
-//! copy to live writes, which must lose and repeat no write. Real engines and lifecycles run under
-//! random schedules.
+//! Tests warm-ups in the classical (leaderless) mode, with real engines and sidecar state machines
+//! under random faults. In this mode, each write has a number, so that replicas can tell which
+//! writes they are missing. The *cutover* from a donor's copy to live writes must lose and repeat
+//! no write.
 //!
 //! These conditions are checked at the end, when all faults are healed and the ring is idle:
 //!
@@ -9,7 +10,7 @@
 //! * nothing was appended twice to any list or string;
 //! * after a cutover, there is no gap between the copy and the writes that were buffered meanwhile.
 //!
-//! A separate test shows that each protection is needed, by disabling them one at a time.
+//! A separate test disables the engine's safeguards one at a time, to show that each is needed.
 
 mod load;
 
@@ -40,8 +41,8 @@ const STEP_INTERVAL: Duration = Duration::from_millis(5);
 const FAULT_DURATION: Duration = Duration::from_millis(700);
 /// The longest time for a write that waits for no node, if the network is fast.
 const MAX_UNBLOCKED_LATENCY: Duration = Duration::from_millis(20);
-/// The time until every node has noticed that another node is down, or has reconnected to its
-/// store.
+/// The time until every node has noticed that another node is down, or until a node has reconnected
+/// to its store.
 const DETECTION_DELAY: Duration = Duration::from_millis(350);
 /// The timeout for the warm-up to finish and the ring to become idle.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -55,10 +56,10 @@ struct Setup {
     again: Option<usize>,
     /// The faults to inject; `None` picks them at random.
     troubles: Option<Troubles>,
-    /// The protection that is disabled.
+    /// The safeguard that a mutation test disables in this run.
     without: Without,
-    /// Whether writes need a quorum and every message takes a millisecond, so that any longer wait
-    /// is a wait for a node.
+    /// Whether the run measures latencies. Writes then need a quorum, and every message takes a
+    /// millisecond. So a slow write must have waited for some node.
     is_timed: bool,
 }
 
@@ -75,11 +76,13 @@ struct Run {
 /// One run of a ring, from its start to the final checks.
 struct Life {
     world: Testbed,
-    /// The nodes that were warmed up. The last is the current newcomer.
+    /// The nodes that were warmed up, in order. The last is the node that the test currently
+    /// examines.
     newcomers: Vec<usize>,
-    /// When the current newcomer starts, until it has started.
+    /// The time at which the node to warm up starts; `None` once it has started.
     starts_at: Option<Duration>,
-    /// The requests that were sent while a node was holding back writes for its cutover.
+    /// The requests that were sent while a node was buffering live writes for the end of its
+    /// warm-up.
     during_holds: Vec<usize>,
     hold: Duration,
     longest_hold: Duration,
@@ -195,11 +198,12 @@ impl Life {
 
     fn run(&mut self, again: Option<usize>) {
         self.suffer();
-        // Warm up a node that has already served. Unlike a new node, it is known to the
-        // coordinators, and has a record of received writes.
+        // Warm up a node that has already served. Unlike a new node, it is known to its peers, and
+        // it remembers which writes it has received.
         let lives = |node: &usize| self.world.nodes[*node].has_pod();
         if let Some(node) = again.filter(lives) {
-            // Do not kill the newcomer as if it were a donor.
+            // Do not let the fault that kills a donor hit this node, which is now the one warming
+            // up.
             self.troubles.donor = self.troubles.donor.filter(|donor| *donor != node);
             self.world.kill_process(node, ProcessName::Store);
             self.newcomers.push(node);
@@ -208,11 +212,11 @@ impl Life {
         self.rest();
     }
 
-    /// Clients write while faults are injected, until the newcomer serves.
+    /// Lets clients write while faults are injected, until the node that warms up serves.
     fn suffer(&mut self) {
         let begin = self.world.now;
         while self.world.now < begin + FAULT_DURATION {
-            // Stop the faults after the cutover. Other tests cover later faults.
+            // Stop the faults once the warm-up has ended. Other tests cover later faults.
             let strikes = self.newcomers.is_empty() || !self.is_warm();
             self.step(true, strikes);
         }
@@ -232,8 +236,8 @@ impl Life {
             for _ in 0..40 {
                 self.step(false, false);
             }
-            // The one message in flight may also be a write, so the ring must stay idle for longer
-            // than any network delay.
+            // Require several idle steps in a row, longer than any network delay. The one message
+            // that an idle link may have in flight could also be a write.
             rests = if self.is_at_rest() { rests + 1 } else { 0 };
             if rests > 2 {
                 return;
@@ -291,8 +295,9 @@ impl Life {
                 difference(data(a), data(b))
             ));
         }
-        // A write may be reported as missing although the data is equal, if a store did not answer
-        // it or another write has overwritten it.
+        // Equal replicas must report no missing write. Skip this check if a store may have left a
+        // write unanswered, or a write may have been overwritten, because such a write can rightly
+        // be reported as missing.
         let traces = !self.troubles.stores && !self.overwrites;
         if lacks > 0 && same && traces {
             run.wrong.push(format!(
@@ -385,8 +390,9 @@ fn nodes_that_differ_after_a_partition_know_it() {
     assert!(lacking > count / 10, "the schedules do harm");
 }
 
-/// Returns the longest latency of a write that was sent while a newcomer was holding back writes,
-/// and the longest such hold. The replicas in `away` are down.
+/// Measures a warm-up's effect on clients. Returns the longest latency of a write that was sent
+/// while the new node was buffering live writes, and the longest such period. The replicas in
+/// `away` are down.
 fn longest_wait(seed: u64, away: &[usize]) -> (Duration, Duration) {
     let setup = Setup {
         newcomer: Some(NEWCOMER),
@@ -405,9 +411,9 @@ fn longest_wait(seed: u64, away: &[usize]) -> (Duration, Duration) {
         .during_holds
         .iter()
         .map(|it| &life.world.operations[*it])
-        // Ignore the newcomer's own client. The first writes through a starting engine may reach
-        // only one replica. The other replicas then disagree about those keys, so a quorum for them
-        // does need the newcomer.
+        // Ignore the client of the node that warms up. The first writes through a starting engine
+        // may reach only one replica. The other replicas then disagree about those keys, so a
+        // quorum for them does have to wait for this node.
         .filter(|it| it.client != NEWCOMER || !away.is_empty());
     let waits = sent.map(|it| it.returned.saturating_sub(it.called));
     (waits.max().unwrap_or_default(), life.longest_hold)
@@ -462,7 +468,8 @@ fn each_protection_is_needed() {
         ..quiet
     };
     for (without, newcomer, troubles) in [
-        // The donor's stream does not stop at the cutover.
+        // The first mutation lets the store keep replicating from its donor after the switch to
+        // live writes.
         (Without::Cut, newcomer, quiet),
         (Without::Engine(LateNumbers), newcomer, quiet),
         (Without::Engine(CopiedNumbers), newcomer, quiet),

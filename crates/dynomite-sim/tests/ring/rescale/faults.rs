@@ -1,4 +1,4 @@
-//! The faults that hit a move, and the nodes that they hit.
+//! Defines the faults that the tests inject into a key migration, and the nodes that they hit.
 
 use dynomite_lifecycle::ProcessName;
 use dynomite_sim::time::ms;
@@ -27,7 +27,7 @@ pub(super) enum Fault {
     FrozenPod,
     FrozenStore,
     Partition,
-    /// The node reaches only the replicas of its own token, so it keeps its role.
+    /// The node reaches only the replicas of its own token, so it stays their leader or follower.
     PartitionFromOtherGroups,
     /// The node's messages arrive, but it receives no messages.
     Deafness,

@@ -1,4 +1,5 @@
-//! Real engines move a range of keys under load, with a fault at each moment of the handover.
+//! Tests that real engines migrate a range of keys safely under load. Faults hit at each moment of
+//! the *handover*, in which the range changes its owner.
 
 mod faults;
 mod mover;
@@ -39,7 +40,8 @@ fn at_dc_one(seed: u64) -> Plan {
     }
 }
 
-/// Runs a story (a script of faults), heals its faults, and lets the operator finish the move.
+/// Runs `story`, a script of faults. Then heals the faults, and lets the operator finish the key
+/// migration.
 fn play(mover: &mut Mover, story: Story) -> Result<(), String> {
     story(mover)?;
     mover.heal();
@@ -73,11 +75,11 @@ fn no_fault(mover: &mut Mover) -> Result<(), String> {
     })
 }
 
-/// Injects one fault during the handover. The seeds cover every combination of role, fault and
-/// millisecond.
+/// Injects one fault while the range is handed over to its new owner. The seeds cover every
+/// combination of the node to hit, the kind of fault, and the millisecond.
 fn fault_in_the_handover(mover: &mut Mover) -> Result<(), String> {
-    // The factor is coprime with the number of cases. It makes even the first seeds differ in role,
-    // fault and millisecond.
+    // Multiply the seed, so that even the first seeds differ in node, fault and millisecond. The
+    // factor is coprime with the number of cases, so every case still occurs.
     let case = usize::try_from(mover.world.plan.seed).unwrap() * 357 % CASES;
     let (role, rest) = (ROLES[case % ROLES.len()], case / ROLES.len());
     let (fault, millis) = (FAULTS[rest % FAULTS.len()], rest / FAULTS.len());
@@ -90,8 +92,8 @@ fn fault_in_the_handover(mover: &mut Mover) -> Result<(), String> {
     Ok(())
 }
 
-/// Two faults, each at a random step of the move. The operator may be down, or unable to reach the
-/// faulty nodes.
+/// Injects two faults, each at a random step of the key migration. The operator may be down, or
+/// unable to reach the faulty nodes.
 fn two_faults(mover: &mut Mover) -> Result<(), String> {
     let moments: [fn(&Mover) -> bool; 5] = [
         Mover::copies,
@@ -145,7 +147,7 @@ fn a_move_without_faults_fails_no_request() {
 #[test]
 fn a_move_at_dc_one_keeps_every_write_and_each_client_reads_its_own() {
     expect_safe(seeds(0..3).map(at_dc_one), |mover| {
-        // One replica of the target lags behind.
+        // Make one replica of the range's new owner lag behind its leader.
         let [leader, follower] =
             [Role::Leader(TARGET), Role::Follower(TARGET)].map(|it| mover.node(it));
         mover.world.network.slow.insert((leader, follower), ms(60));
@@ -182,8 +184,9 @@ fn a_handover_is_short_and_each_key_is_listed_once() {
 #[test]
 fn a_leader_hands_back_to_the_preferred_rack_only_after_a_long_copy() {
     expect_safe(seeds(0..1).map(plan), |mover| {
-        // Each group prefers another rack as its leader, but any rack may have won the first
-        // election.
+        // Each replica group prefers its leader in a different rack, and the first election may
+        // have chosen that rack already. So cut off the preferred nodes for a while, to make other
+        // nodes lead.
         let preferred = [SOURCE, TARGET].map(|group| group * mover.world.plan.tokens + group);
         let leads = |world: &Testbed| preferred.map(|node| world.leader(node) == Some(node));
         mover.world.cut_off(&preferred);
@@ -214,7 +217,8 @@ fn a_fault_in_a_handover_at_dc_one_ends_in_equal_stores() {
     expect_safe(seeds(0..4).map(at_dc_one), fault_in_the_handover);
 }
 
-/// With every third seed, the group that holds databases 1 to 15 gives its whole range away.
+/// Tests that a key migration leaves databases 1 to 15 where they are. With every third seed, the
+/// replica group that holds these databases gives its whole range away.
 #[test]
 fn a_move_leaves_the_other_databases_on_its_source() {
     let plan = |seed| Plan {
@@ -243,8 +247,9 @@ fn a_move_has_no_stamps_and_gives_all_groups_a_new_layout() {
                     .any(|key| key.starts_with(b"old"))
             })
         };
-        // Between the move and its sweep, the operator sets no task. So entries from then on may
-        // have timestamps again, with the new layout of the ring.
+        // Log entries after the copy may have timestamps again, because the operator sets no task
+        // between the migration and its cleanup. Those timestamps must refer to the new layout of
+        // the ring.
         let mut later = entries
             .iter()
             .skip_while(|it| it.stamp.is_some() || it.effects.is_empty())

@@ -16,13 +16,13 @@ use crate::job_failure::JobFailure;
 use crate::site::Site;
 use crate::store::SnapshotBytes;
 
-/// How often the store is asked whether it has saved.
+/// How often to ask the store whether `BGSAVE` has finished.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Bytes that are read and handed on at once.
+/// The size of each read from the saved file, in bytes.
 const PIECE: usize = 256 << 10;
 
-/// The open file. It stays readable if the store replaces or removes it.
+/// The saved RDB file, opened for reading. It stays readable if the store replaces or removes it.
 pub(super) struct SavedFile {
     file: File,
 }
@@ -39,8 +39,8 @@ impl SnapshotBytes for SavedFile {
     }
 }
 
-/// Runs `BGSAVE` and opens the finished file. A file that the store does not need is unlinked, so
-/// its space is freed after reading.
+/// Runs `BGSAVE` and opens the finished RDB file. If the store does not need the file for its own
+/// persistence, the file is unlinked, so that its space is freed after reading.
 ///
 /// The store must report success and the file must be new, so that an old file is never taken for
 /// the snapshot.
@@ -78,10 +78,11 @@ pub(super) async fn save(
         return Err(JobFailure::retryable("SaveFailed", message));
     }
     let is_unneeded = match persistence {
-        // A store without persistence must not find a file to load when it starts.
+        // Delete the file, because a store without persistence must not find a file to load when it
+        // starts.
         Persistence::None => true,
-        // Keep the file if the store does not write an append-only file yet. Until it restarts with
-        // one, the RDB is its only file.
+        // Keep the RDB file if the store does not write an append-only file yet, because the RDB
+        // file is then the store's only file.
         Persistence::Aof => writes_log,
         Persistence::Rdb => false,
     };

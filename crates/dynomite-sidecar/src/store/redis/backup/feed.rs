@@ -1,6 +1,8 @@
-//! Acts as the primary of a scratch store: sends one full copy, and then commands.
+//! Replays archived writes into a scratch (temporary) store by acting as its primary. Sends one
+//! full copy, and then the commands.
 //!
-//! Only the first connection is served. A second copy would silently undo the commands so far.
+//! Only the store's first connection is served, because a second full copy would silently undo the
+//! commands replayed so far.
 
 use std::io;
 use std::path::PathBuf;
@@ -19,18 +21,18 @@ use crate::copy_stream::{Ended, FileSource, Gate, Primary, Source as _, garbled}
 
 const ASK_OFFSET: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
 
-/// The store's connection was closed.
+/// The error that the store's replication connection was closed.
 #[derive(Debug)]
 pub struct LinkLost;
 
-/// Sends the store one batch of commands at a time. The feed sends no pings, so the store needs a
-/// long `repl-timeout`.
+/// A handle that sends the store one batch of commands at a time, over its replication connection.
+/// No pings are sent, so the store needs a long `repl-timeout`.
 pub struct Feed {
     batches: mpsc::Sender<Part>,
     executed: mpsc::Receiver<()>,
 }
 
-/// A part of a batch. A batch may be split at any byte.
+/// A part of a batch of commands. A batch may be split at any byte.
 pub struct Part {
     pub commands: Bytes,
     pub ends_batch: bool,
@@ -44,7 +46,8 @@ struct FeedingPrimary {
 }
 
 impl Feed {
-    /// Returns the feed, and the simulated primary that the tunnel must serve for it.
+    /// Returns the handle for sending commands, and the simulated primary behind it. The caller
+    /// must serve that primary on the sidecar's replication port.
     pub fn new(copy: PathBuf, history: String) -> (Self, Arc<dyn Primary>) {
         let (batches, received) = mpsc::channel(1);
         let (confirmations, executed) = mpsc::channel(1);
@@ -101,10 +104,11 @@ impl Primary for FeedingPrimary {
                 continue;
             }
             to(&mut store, ASK_OFFSET).await?;
-            // The acknowledged offset does not include the `REPLCONF GETACK` request itself.
+            // Wait for the acknowledgement before adding the `REPLCONF GETACK` request to `sent`,
+            // because the acknowledged offset does not include that request.
             while offsets.next(&mut store).await.map_err(Ended::Store)? < sent {}
             sent += ASK_OFFSET.len() as u64;
-            // A failed send means that the replay has ended.
+            // Ignore a failed send, which only means that the replay has ended.
             let _ = confirmations.send(()).await;
         }
         Ok(())

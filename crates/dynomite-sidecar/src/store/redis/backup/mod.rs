@@ -1,5 +1,6 @@
-//! Backups of Redis. A backup gets its RDB from [`psync`] or [`bgsave`]. A restore loads it through
-//! the simulated [`primary`], or through the [`feed`] if archived writes are replayed after it.
+//! Takes and restores backups of Redis. A backup gets its RDB from [`psync`] or [`bgsave`]. A
+//! restore sends the RDB to the store from a simulated [`primary`]. If archived writes are to be
+//! replayed after the RDB, the restore uses [`feed`] instead.
 
 mod bgsave;
 pub mod feed;
@@ -33,7 +34,7 @@ use crate::site::Site;
 use crate::store::{SnapshotBytes, StoreBackups, StoreBefore, sockets};
 use crate::{memory_limit, volume};
 
-/// Databases that a store has by default.
+/// The number of databases that a store has by default.
 const DATABASES: u32 = 16;
 
 #[async_trait]
@@ -114,8 +115,8 @@ impl StoreBackups for Redis {
 
     fn scratch_configuration(&self, site: &Site, entry: &Snapshot) -> io::Result<String> {
         let highest = entry.keys.keys().max().map_or(0, |last| last + 1);
-        // Add the engine's internal databases, because a replay uses the database numbers of a
-        // ring's store.
+        // Add the engine's internal databases, because replayed writes use the same database
+        // numbers as the store of a ring's node.
         let databases = highest.max(DATABASES).saturating_add(ENGINE_DATABASES);
         Ok(configuration::scratch_conf(site, databases))
     }
@@ -134,9 +135,9 @@ impl StoreBackups for Redis {
         }
     }
 
-    /// Takes a new snapshot of the scratch store, which shows what the store has really loaded. A
-    /// replica with a live link removes no expired keys, so the counts must match the manifest
-    /// exactly.
+    /// Checks what the scratch store (the temporary store that verifies a backup) has really
+    /// loaded, by taking a new snapshot of it. The key counts must match the backup manifest
+    /// exactly, because a connected replica removes no expired keys.
     async fn check_loaded(&self, site: &Site, entry: &Snapshot) -> Result<u64, JobFailure> {
         let mut snapshot = stream(site).await?;
         let mut verifier = Verifier::new(Timestamp::now());
@@ -164,9 +165,9 @@ async fn stream(site: &Site) -> Result<SnapshotStream, JobFailure> {
     SnapshotStream::ask(&[&site.store_private_socket(), &site.store_socket()]).await
 }
 
-/// Promotes the store to a primary if its link to the engine's feed is down, for example after a
-/// restart of the engine. A replica refuses to send a snapshot while its link is down. The restore
-/// is about to replace the data, so the store need not wait for the feed.
+/// Promotes the store to a primary if it is a replica of its own engine and that link is down, for
+/// example after a restart of the engine. A replica refuses to send a snapshot while its link is
+/// down. The restore is about to replace the data, so the store need not wait for the engine.
 async fn leave_dead_feed(socket: &Path) -> Result<(), JobFailure> {
     let text = ask(socket, &["INFO"]).await?;
     let info = Info::parse(&text);
@@ -183,7 +184,7 @@ fn damaged(error: dynomite_snapshot::rdb::RdbError) -> JobFailure {
     )
 }
 
-/// Checks the store's data against the manifest, and returns the number of keys.
+/// Checks the store's data against the backup manifest, and returns the number of keys.
 fn check_against_manifest(expected: &Snapshot, found: &Summary) -> Result<u64, JobFailure> {
     let databases = |all: &BTreeMap<u32, Counts>| -> BTreeMap<u32, Counts> {
         let held = all.iter().filter(|(_, counts)| counts.total() > 0);

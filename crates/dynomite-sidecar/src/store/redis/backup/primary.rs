@@ -1,5 +1,5 @@
-//! Acts as the primary of this node's store: sends one full copy from a file or bucket, and no
-//! writes.
+//! Loads a backup into this node's store by acting as its primary. Sends one full copy from a file
+//! or bucket, and no writes.
 //!
 //! ```text
 //!   store                            primary
@@ -14,8 +14,8 @@
 //!
 //! The data is loaded by replication because that works with any persistence settings, and the
 //! store rewrites its own files afterwards. At startup, in contrast, the settings decide which kind
-//! of file a store loads. Each connection gets the full copy, because there is no backlog to resume
-//! from.
+//! of file a store loads. Each connection gets the full copy, because this primary does not support
+//! a partial resync.
 
 use std::io;
 use std::time::Duration;
@@ -32,7 +32,7 @@ use crate::copy_stream::{
     DATA_BUFFER, Ended, Gate, Opened, Passage, Primary, REPLY_BUFFER, Source, garbled,
 };
 
-/// A replica's handshake requests are short.
+/// Size limits for the requests of a replica's handshake, which are short.
 const REQUESTS: Limits = Limits {
     max_bytes: 4096,
     max_args: 32,
@@ -44,7 +44,7 @@ const PING_INTERVAL: Duration = Duration::from_secs(10);
 
 const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 
-/// A simulated primary that sends the store this data instead of a donor's data.
+/// A simulated primary that sends the store the data of `source`, in place of a donor's data.
 #[derive(Debug)]
 pub struct Play {
     /// A new replication id for the copy, 40 hexadecimal digits.
@@ -111,7 +111,7 @@ pub(super) async fn handshake(
     }
 }
 
-/// Discards acknowledgements until the store disconnects.
+/// Reads and discards the store's `REPLCONF ACK` requests until the store disconnects.
 async fn ignore(store: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
     let mut buffer = vec![0; REPLY_BUFFER];
     while store.read(&mut buffer).await? > 0 {}

@@ -19,20 +19,20 @@ use crate::store::SnapshotBytes;
 /// snapshot.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// Bytes that are read and processed in one step.
+/// The size of each read from the replication stream, in bytes.
 const PIECE: usize = 256 << 10;
 
-/// The requests before `PSYNC`. A store answers an unknown option with an error, and keeps the
-/// connection open.
+/// The `REPLCONF` requests to send before `PSYNC`. They are safe with any store: a store answers an
+/// unknown option with an error, and keeps the connection open.
 fn offers() -> [String; 3] {
     let (major, minor) = Vendor::Valkey.newest();
     [
         // Allows the store to stream the snapshot while creating it (diskless sync).
         "REPLCONF capa eof\r\n".to_owned(),
-        // The store need not buffer later writes.
+        // Ask for the snapshot only, so that the store need not buffer later writes.
         "REPLCONF rdb-only 1\r\n".to_owned(),
-        // Claim the newest version: Valkey picks the RDB format by its replica's version, and its
-        // oldest format cannot store TTLs of hash fields.
+        // Claim the newest version, because Valkey picks the RDB format by its replica's version,
+        // and its oldest format cannot store TTLs of hash fields.
         format!("REPLCONF version {major}.{minor}.0\r\n"),
     ]
 }
@@ -79,7 +79,8 @@ impl SnapshotStream {
         }
     }
 
-    /// Sends one request. A store refuses `PSYNC` while a reply is outstanding.
+    /// Sends one request. Read its reply before sending the next, because a store refuses `PSYNC`
+    /// while a reply is outstanding.
     async fn say(&mut self, words: &str) -> Result<(), JobFailure> {
         let said = self.socket.write_all(words.as_bytes()).await;
         said.map_err(|error| lost(&error))

@@ -71,7 +71,7 @@ fn other_damage_is_neither_a_hole_nor_a_torn_end() {
     assert!(scan(&[b"spoilt"]).is_damaged && scan(&[b"REDIS0009"]).is_damaged);
 }
 
-/// A store that has set `n` to 0, and rewritten its file.
+/// A test store that has set the key `n` to 0, and has then rewritten its append-only file.
 struct Bare {
     store: Store,
     site: Site,
@@ -166,8 +166,8 @@ fn files_with_holes_open_with_every_write_and_are_flawed_until_their_rewrite() {
             TRANSACTION,
             &TRANSACTION[..45],
         ]);
-        // A failed rewrite leaves an additional incremental file, and its own unfinished temporary
-        // file.
+        // Imitate a failed AOF rewrite, which leaves an additional incremental file and an
+        // unfinished temporary file.
         let manifest = bare.last_file().with_file_name("appendonly.aof.manifest");
         if let Ok(mut lines) = File::options().append(true).open(&manifest) {
             let file = File::options().write(true).open(bare.last_file()).unwrap();

@@ -1,5 +1,5 @@
-//! Local writes while an administrator restarts rings, switches local writes off and on, or moves
-//! the home.
+//! Tests local writes (writes that a follower datacenter acknowledges itself) while an
+//! administrator restarts rings, switches local writes off and on, or moves the home.
 
 use super::super::faults::roll;
 use super::super::promotion::MAX_LAG_MS;
@@ -9,8 +9,8 @@ use crate::history::regions::Excuse;
 
 pub(super) fn rolls(all: &mut Federation) -> Result<(), String> {
     let side = all.any_side_with_racks();
-    // Cut off only a ring with volumes. Without volumes, the roll would wait until the pending
-    // writes are delivered.
+    // Cut off only a ring with volumes. Without volumes, the rolling restart would wait until the
+    // ring has delivered its writes to the home.
     if all.config(side).persistent && all.random.one_in(2) {
         all.cut_off(side);
         roll(all, &[side])
@@ -19,7 +19,8 @@ pub(super) fn rolls(all: &mut Federation) -> Result<(), String> {
     }
 }
 
-/// All pods of a datacenter shut down gracefully, while a following datacenter has pending writes.
+/// All pods of a datacenter shut down gracefully, while a follower datacenter has writes that it
+/// has not delivered to the home.
 pub(super) fn restart(all: &mut Federation) -> Result<(), String> {
     if !all.config(0).persistent {
         return rolls(all);
@@ -60,7 +61,8 @@ pub(super) fn switchover(all: &mut Federation) -> Result<(), String> {
 }
 
 /// The home is lost, and another datacenter is promoted by force. Only writes that the lost home
-/// has acknowledged may be lost. The following datacenters still have their own local writes.
+/// has acknowledged may be lost. The follower datacenters must keep the writes that they have
+/// acknowledged themselves.
 pub(super) fn promotion(all: &mut Federation) -> Result<(), String> {
     let (lost, heir, since) = (all.home(), all.any_side_with_racks(), all.now - MAX_LAG_MS);
     all.cut_off(lost);
@@ -80,8 +82,8 @@ pub(super) fn promotion(all: &mut Federation) -> Result<(), String> {
 }
 
 impl Federation {
-    /// A random following datacenter with several racks. A single rack loses writes in any crash,
-    /// so it is never made the home or rolled.
+    /// A random follower datacenter with several racks. A datacenter with a single rack loses
+    /// writes in any crash, so these tests never make it the home or give it a rolling restart.
     fn any_side_with_racks(&mut self) -> usize {
         let side = self.any_side();
         if self.config(side).racks > 1 {

@@ -1,4 +1,5 @@
-//! Local writes while processes, volumes and the power fail.
+//! Tests local writes (writes that a follower datacenter acknowledges itself) while processes,
+//! volumes and the power fail.
 
 use dynomite_protocol::order::JOURNAL_PREFIX;
 
@@ -12,10 +13,11 @@ use crate::world::World;
 /// Within this many milliseconds, an acknowledged local write is on the volume of the node that
 /// accepted it, and at that node's peers.
 const MAX_SAVE_LATENCY_MS: u64 = 50;
-/// Stores and journals are synced this often, milliseconds.
+/// How often stores and journals (the queues of undelivered local writes) are synced to disk, in
+/// milliseconds.
 const SYNC_INTERVAL_MS: u64 = 1000;
-/// `LEASE_TTL_MS` is a TTL that expires while the home has no power. The home must serve again within
-/// `RECOVERY_TIMEOUT_MS`.
+/// `LEASE_TTL_MS` is the TTL of a test key that expires while the home has no power. The home must
+/// serve again within `RECOVERY_TIMEOUT_MS`.
 const LEASE_TTL_MS: u64 = 2500;
 const RECOVERY_TIMEOUT_MS: u64 = 120_000;
 
@@ -55,7 +57,8 @@ pub(super) fn side_crash(all: &mut Federation) -> Result<(), String> {
     all.pause(0, 8000)
 }
 
-/// An isolated node accepts local writes, and is then lost for good with its volume.
+/// An isolated node of a follower datacenter acknowledges writes itself, and is then lost
+/// permanently with its volume.
 pub(super) fn lost_volume(all: &mut Federation) -> Result<(), String> {
     let (side, since) = (all.any_side(), all.now);
     let name = all.at(side, World::any_node);
@@ -72,13 +75,13 @@ pub(super) fn lost_volume(all: &mut Federation) -> Result<(), String> {
         world.node_mut(&name).disk = Disk::default();
     });
     all.excuse_dc_one(side, since);
-    // In a single rack, the lost node was the only endpoint. Wait until its replacement has copied
-    // the home.
+    // With a single rack, wait until the replacement node has copied the home, because the lost
+    // node was the Service's only endpoint.
     if all.config(side).racks == 1 {
         all.recover()?;
     }
-    // Read the key first. The later write would hide a loss from the final comparison, so only this
-    // read can reveal it.
+    // Read the key before overwriting it, because the later write would hide a loss from the final
+    // comparison.
     all.ask(side, &format!("GET {key}"))?;
     all.ask(side, &format!("SET {key} later")).map(drop)
 }
@@ -97,8 +100,8 @@ pub(super) fn side_power_cut(all: &mut Federation) -> Result<(), String> {
     all.pause(0, 12_000)
 }
 
-/// The home loses power. It may lose its own last writes, but no write that a following datacenter
-/// has delivered. The following datacenters then make a full copy of the home.
+/// The home loses power. It may lose its own last writes, but no write that a follower datacenter
+/// has delivered. The follower datacenters then make a full copy of the home.
 pub(super) fn home_power_cut(all: &mut Federation) -> Result<(), String> {
     // A home without volumes would come back empty and wait for an administrator, so kill its
     // leaders instead.
@@ -122,9 +125,10 @@ pub(super) fn home_power_cut(all: &mut Federation) -> Result<(), String> {
     })?;
     all.excuse(Excuse::Loss, since - MAX_SAVE_LATENCY_MS, at_home);
     if let Some(third) = third.filter(|_| all.seed.is_multiple_of(2)) {
-        // The following datacenter *rescues* the expired key: it sends the home its own value,
-        // which includes the increment. Later, the third datacenter delivers that increment again
-        // to a new leader, which must not apply it twice.
+        // The datacenter `side` has extended the TTL, so it restores the expired key by sending the
+        // home its own value. That value includes the increment. Cut off `third` and restart the
+        // home's leader, so that `third` later delivers the increment again to a new leader. That
+        // leader must not apply it twice.
         all.cut_off(third);
         let cut_at = all.now;
         all.until("the side has delivered", RECOVERY_TIMEOUT_MS, |all| {
@@ -164,8 +168,8 @@ pub(super) fn two_troubles(all: &mut Federation) -> Result<(), String> {
 }
 
 impl Federation {
-    /// Cuts a following datacenter off, so that it accumulates pending writes. Returns that
-    /// datacenter, and a time before its first pending write.
+    /// Cuts a follower datacenter off, so that it accumulates writes that it cannot deliver to the
+    /// home. Returns that datacenter, and a time before its first undelivered write.
     pub(super) fn cut_off_any_side(&mut self) -> Result<(usize, u64), String> {
         let (side, since) = (self.any_side(), self.now - MAX_LAG_MS);
         self.cut_off(side);
@@ -173,8 +177,8 @@ impl Federation {
         Ok((side, since))
     }
 
-    /// Excuses the recent writes of a datacenter at `DC_ONE`, because a node that was cut off or
-    /// killed may have had the only copy of a write.
+    /// If a datacenter uses `DC_ONE`, allows the loss of its recent writes. A node that was cut off
+    /// or killed may have had the only copy of a write.
     pub(super) fn excuse_dc_one(&mut self, datacenter: usize, since: u64) {
         if self.config(datacenter).quorum {
             return;
@@ -196,8 +200,8 @@ impl Federation {
         })
     }
 
-    /// Treats the stores and journals as synced now, runs `write`, and then cuts the datacenter's
-    /// power before the next sync.
+    /// Cuts a datacenter's power before its next sync to disk. The stores' files and the queues of
+    /// local writes count as synced now. `write` runs between that sync and the power cut.
     fn cut_power(
         &mut self,
         datacenter: usize,

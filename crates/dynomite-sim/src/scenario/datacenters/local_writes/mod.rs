@@ -1,5 +1,5 @@
-//! Scenarios in which all datacenters write the same keys as local writes. They must end with equal
-//! data, without help from an administrator.
+//! Tests datacenters that all write the same keys, and acknowledge those writes locally. The
+//! datacenters must end with equal data, without help from an administrator.
 
 mod changes;
 mod crashes;
@@ -21,7 +21,7 @@ const JOURNAL_BYTES: usize = 1 << 20;
 /// The time within which settled datacenters must deliver their writes or apply a change of the
 /// spec, in milliseconds.
 const DELIVERY_TIMEOUT_MS: u64 = 15_000;
-/// This many consecutive seeds together cover each of the [`TROUBLES`] once.
+/// The number of consecutive seeds that together run each of the [`TROUBLES`] once.
 const SEEDS_FOR_ALL: usize = 5;
 
 type Trouble = (&'static str, fn(&mut Federation) -> Result<(), String>);
@@ -109,8 +109,8 @@ impl Federation {
         })
     }
 
-    /// Heals the network. Then waits until all writes so far are delivered, and all following
-    /// datacenters accept local writes.
+    /// Heals the network. Then waits until all writes so far are delivered to the home, and all
+    /// follower datacenters acknowledge writes locally.
     fn recover(&mut self) -> Result<(), String> {
         self.ring.heal_network();
         self.settle()?;
@@ -150,8 +150,9 @@ impl Federation {
             .flat_map(|it| it.calls(&self.ring))
     }
 
-    /// Lifts a guarantee for the matching requests whose reply came at or after `since`, in
-    /// milliseconds, or has not come yet.
+    /// Allows the violation `excuse` for the recent requests for which `concerns` is true. A
+    /// request is recent if it has no reply yet, or if its reply came at or after `since`, in
+    /// milliseconds.
     fn excuse(&mut self, excuse: Excuse, since: u64, concerns: impl Fn(&Call) -> bool) {
         if let Some(regions) = &mut self.application.regions {
             regions.excuse(&self.ring, excuse, |it| {
@@ -160,7 +161,8 @@ impl Federation {
         }
     }
 
-    /// Checks the results of the local writes. Call it after the clients have stopped.
+    /// Checks that all locally acknowledged writes have reached the home, and have the right
+    /// results. Call this after the clients have stopped.
     pub(super) fn judge_local_writes(&mut self) -> Result<(), String> {
         if self.application.regions.is_none() {
             return Ok(());
@@ -170,8 +172,8 @@ impl Federation {
                 it.pending + it.pending_bytes + it.waiting_keys > 0 || !it.obstacle.is_empty()
             })
         };
-        // Writes can be pending even without clients: if the home changes its leader, a following
-        // datacenter resends the keys whose TTLs it has recently extended.
+        // Wait, because writes can be pending even without clients. If the home changes its leader,
+        // a follower datacenter resends the keys whose TTLs it has recently extended.
         self.until("no write is pending", DELIVERY_TIMEOUT_MS, |all| {
             busy(all).is_none()
         })

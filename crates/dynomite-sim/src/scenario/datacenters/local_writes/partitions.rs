@@ -1,4 +1,5 @@
-//! Local writes while the links between datacenters fail.
+//! Tests local writes (writes that a follower datacenter acknowledges itself) while the links
+//! between datacenters fail.
 
 use super::super::faults::{LARGE_VALUE_BYTES, overflow_backlog};
 use super::super::promotion::MAX_LAG_MS;
@@ -10,8 +11,8 @@ use crate::ring::Reply;
 use crate::time::ms;
 use crate::world::{DATACENTERS, STEP_MS};
 
-/// A local write takes less than this many milliseconds, even with the slowest network inside a
-/// datacenter.
+/// A write that a follower datacenter acknowledges itself must take less than this many
+/// milliseconds, even with the slowest network inside a datacenter.
 const MAX_LOCAL_LATENCY_MS: u64 = 250;
 
 pub(super) fn partition(all: &mut Federation) -> Result<(), String> {
@@ -58,15 +59,16 @@ pub(super) fn flapping_links(all: &mut Federation) -> Result<(), String> {
     expect_answers_since(all, since)
 }
 
-/// A following datacenter extends a key's TTL just before the key expires. Another datacenter's
-/// change of that key arrives after the extension, and the old TTL ends before the engine's next
-/// tick.
+/// Tests that a follower datacenter can extend a key's TTL just before the key expires. Another
+/// datacenter's change of that key arrives after the extension. The old TTL then ends before the
+/// engine's next timer tick.
 fn extend_at_the_last_moment(all: &mut Federation) -> Result<(), String> {
     let (home, side) = (all.home(), all.any_side());
     for left in (10..STEP_MS).step_by(5) {
         let (key, since) = (format!("solo-{}", all.now), all.now);
         all.ask(home, &format!("SET {key} 7 PX {}", MAX_LAG_MS + left))?;
-        // A third datacenter needs time to deliver its change before the expiry.
+        // If a third datacenter makes the change, let it start earlier, because it needs time to
+        // deliver the change before the expiry.
         let (writer, ahead) = match all.all().find(|it| ![home, side].contains(it)) {
             Some(third) if left >= 40 => (third, 2 * STEP_MS),
             _ => (home, STEP_MS),
@@ -79,8 +81,9 @@ fn extend_at_the_last_moment(all: &mut Federation) -> Result<(), String> {
     Ok(())
 }
 
-/// A TTL extension reaches the home after its key has expired, so the home stops that delivery
-/// there. The increment behind the extension must not be skipped by later deliveries.
+/// A follower datacenter sends the home a TTL extension and then an increment. The extension
+/// arrives after its key has expired, so the home stops executing that batch of writes at the
+/// extension. Tests that later batches do not skip the increment.
 fn delay_a_delivery(all: &mut Federation) -> Result<(), String> {
     let (home, side, since) = (all.home(), all.any_side(), all.now);
     all.ask(
@@ -88,7 +91,8 @@ fn delay_a_delivery(all: &mut Federation) -> Result<(), String> {
         &format!("SET solo-{since} 7 PX {}", MAX_LAG_MS + 1200),
     )?;
     all.steps(MAX_LAG_MS)?;
-    // The partition is too short for the following datacenter to close its channel.
+    // Keep the partition so short that the follower datacenter does not close its connection to the
+    // home.
     all.ring.separate_datacenters([home, side], false);
     pipeline(
         all,
@@ -102,8 +106,8 @@ fn delay_a_delivery(all: &mut Federation) -> Result<(), String> {
     all.recover()
 }
 
-/// Keys with short TTLs reach the home only after those TTLs have expired. The extensions of the
-/// TTLs arrive even later.
+/// Tests keys that a follower datacenter writes with short TTLs, and that reach the home only after
+/// those TTLs have expired. The extensions of the TTLs arrive even later.
 fn extend_behind_a_delayed_delivery(all: &mut Federation) -> Result<(), String> {
     const LIVES: [&[&str]; 5] = [
         &["SET # 7"],
@@ -142,8 +146,8 @@ fn pipeline(
     })
 }
 
-/// Checks that no local write and no read since this time has failed, or waited for another
-/// datacenter.
+/// Checks that no request since this time has failed or waited for another datacenter, except for
+/// commands that need the home.
 fn expect_answers_since(all: &Federation, since: u64) -> Result<(), String> {
     let times = ms(since)..ms(all.now - MAX_LOCAL_LATENCY_MS);
     let mut plain = all
@@ -157,9 +161,9 @@ fn expect_answers_since(all: &Federation, since: u64) -> Result<(), String> {
     })
 }
 
-/// A following datacenter falls so far behind that it must copy the home. It loses no local write.
-/// Conflicts are still resolved by time, unless the home was rolled too and has forgotten its
-/// recent writes.
+/// A follower datacenter falls so far behind that it must copy the home. It must lose no write that
+/// it has acknowledged itself. The latest writer must still win conflicts, unless the home has
+/// restarted too and has forgotten its recent writes.
 pub(super) fn full_backlog(all: &mut Federation) -> Result<(), String> {
     let (side, since) = (all.any_side(), all.now);
     overflow_backlog(all, side)?;

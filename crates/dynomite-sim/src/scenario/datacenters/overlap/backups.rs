@@ -1,5 +1,5 @@
-//! The backups and restores that overlap with other operations, and the crashes that are injected
-//! meanwhile.
+//! Starts the backups and restores that overlap with other operations, injects crashes meanwhile,
+//! and checks the outcomes.
 
 use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteRestore, RestorePhase};
 use dynomite_planner::Action;
@@ -17,11 +17,12 @@ pub(super) const BACKUP: &str = "backup";
 pub(super) const RESTORE: &str = "restore";
 pub(super) const REWIND: &str = "rewind";
 
-/// The reason with which a restore fails if its time lies in a gap between two recovery windows.
-/// "Windows" in `docs/reference/archive.md` says what ends a window.
+/// The reason with which a point-in-time restore fails if its time lies in a gap of the archived
+/// log. "Windows" in `docs/reference/archive.md` says what causes a gap.
 pub(super) const ENDED_WINDOW: &str = "TimeNotArchived";
-/// The failures that a crash may cause. A node may crash while it loads a restore. And a new
-/// leader's data may not continue the archived log, which ends the recovery window.
+/// The reasons with which a restore may fail after a crash. A node may crash while it loads the
+/// restored data. Or a new leader's data may not continue the archived log, which leaves a gap in
+/// that log.
 const AFTER_A_CRASH: [&str; 2] = ["NotLoaded", ENDED_WINDOW];
 
 pub(super) fn declare(world: &mut World, has_verification: bool) {
@@ -120,7 +121,7 @@ pub(super) fn check_failures(all: &mut Federation, causes: &[&str]) -> Result<()
     })
 }
 
-/// Crashes of operators and of a single node. They must not lose any quorum write.
+/// Injects crashes of operators and of a single node. The crashes must not lose any quorum write.
 #[derive(Default)]
 pub(super) struct Crashes {
     left: u64,

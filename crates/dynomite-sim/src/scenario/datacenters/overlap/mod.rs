@@ -1,7 +1,8 @@
-//! The scenarios in which two or three operations overlap. Nothing may be lost.
+//! Tests that no write is lost when two or three operations overlap, such as a rescale and an
+//! upgrade.
 //!
-//! Consecutive seeds go through every ordered pair of [`OPERATIONS`]. The pairs with a backup or a restore have a
-//! scenario of their own, in which operators and one node also crash.
+//! Consecutive seeds go through every ordered pair of [`OPERATIONS`]. The pairs with a backup or a
+//! restore have a scenario of their own, in which operators and one node also crash.
 
 mod backups;
 mod operations;
@@ -123,8 +124,8 @@ fn draw_with_backup(all: &mut Federation) -> Vec<&'static Operation> {
             first.name != second.name && [first.needs, second.needs].contains(&Rings::WithBackups)
         })
         .collect();
-    // The factor is prime, so it reaches every pair, and even a few consecutive seeds differ in
-    // both operations.
+    // Multiply by a prime, so that even a few consecutive seeds differ in both operations, and the
+    // seeds still reach every pair.
     let index = usize::try_from(all.seed % pairs.len() as u64).expect("few") * 23 % pairs.len();
     pairs[index].into()
 }

@@ -1,4 +1,5 @@
-//! The operations that may overlap. A new operation needs one row here.
+//! Lists the administrative operations that the tests run at the same time as each other. To test a
+//! new operation, add it to `OPERATIONS`.
 
 use serde_json::json;
 
@@ -8,7 +9,7 @@ use crate::store::NEWER_IMAGE;
 use crate::time::moment;
 use crate::world::{RACKS, World};
 
-/// The rings with which a run must begin.
+/// The setup that an operation needs at the start of a run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Rings {
     Any,
@@ -17,16 +18,16 @@ pub(super) enum Rings {
     WithBackups,
 }
 
-/// An operation of an administrator. `begin` and `is_done` get the index of the ring that the
-/// administrator has chosen.
+/// An operation that an administrator performs, such as a rescale. `begin` and `is_done` get the
+/// index of the ring that the administrator has chosen.
 pub(super) struct Operation {
     pub name: &'static str,
     /// The reasons with which a concurrent backup or restore may fail because of this operation.
     pub fails_backups_as: &'static [&'static str],
     pub needs: Rings,
     pub begin: fn(&mut Federation, usize),
-    /// Whether the operation has completed. It is called when all rings are ready, and no operator
-    /// acts or waits.
+    /// Whether the operation has completed. This is called when all rings are ready, and every
+    /// operator has nothing left to do.
     pub is_done: fn(&mut Federation, usize) -> bool,
 }
 

@@ -1,4 +1,4 @@
-//! A simulated administrator who follows the advice in a ring's status. No step that this
+//! Simulates an administrator who follows the advice in a ring's status. No step that this
 //! administrator takes may lose data.
 
 use dynomite_api::annotations::{ANNOTATION_LOAD_AGAIN, ANNOTATION_MAINTENANCE_UNTIL};
@@ -14,7 +14,8 @@ const POLL_INTERVAL_MS: u64 = 5000;
 
 type Remedy = fn(&mut Federation, usize);
 
-/// Pieces of text from a wait's reason or message, each with the fix that the message recommends.
+/// The advice that the administrator can follow. Each entry has a text to look for in the reasons
+/// and messages of `status.plan`, and the fix that such a message recommends.
 const REMEDIES: [(&str, Remedy); 7] = [
     (ANNOTATION_LOAD_AGAIN, |all, ring| all.at(ring, load_again)),
     ("ClockDiffers", |all, ring| {
@@ -32,8 +33,8 @@ const REMEDIES: [(&str, Remedy); 7] = [
         all.at(ring, |it| it.set_racks(&RACKS));
     }),
 ];
-/// Pieces of the advice for a recreated resource, which must first serve with the size and the
-/// racks of its existing volumes.
+/// Parts of the status messages for a DynomiteCluster that was deleted and recreated. Such a ring
+/// must first serve with the size and the racks of its existing volumes.
 const EARLIER_SIZE: &str = "set nodesPerRack to";
 const EARLIER_RACKS: &str = "to spec.racks";
 
@@ -43,7 +44,8 @@ pub(super) struct Person {
 }
 
 impl Person {
-    /// Runs until all rings have settled.
+    /// Runs until all rings have settled, and follows the advice in their status on the way. Calls
+    /// `meanwhile` at every step.
     pub(super) fn settle(
         &mut self,
         all: &mut Federation,

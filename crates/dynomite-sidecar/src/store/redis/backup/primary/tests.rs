@@ -33,7 +33,7 @@ impl Copies for Store {
     }
 }
 
-/// Data that breaks off in the middle the first `cuts` times it is opened.
+/// A data source that ends halfway through, the first `cuts` times that it is opened.
 #[derive(Debug)]
 struct Cut {
     bytes: Arc<Vec<u8>>,
@@ -137,7 +137,8 @@ fn a_store_takes_the_whole_copy_whatever_it_had_and_however_it_persists() {
             let _: String = store.ask(&[b"SET", b"later", b"write"]);
             drop(primary);
             if append == "yes" {
-                // The copy is also in the store's own files, and so is the write that followed it.
+                // Restart the store, to check that the copy and the later write are also in the
+                // store's own files.
                 store.until("it is synced", |store| {
                     store.info("aof_pending_bio_fsync") == "0"
                 });
