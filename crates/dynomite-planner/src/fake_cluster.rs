@@ -38,9 +38,10 @@ use crate::wait::Wait;
 
 pub(crate) use engines::Engines;
 
-/// The page of the manual that must explain every finding.
+/// The page of the manual that must explain every finding (a problem of a node that the status
+/// lists).
 const PAGE: &str = include_str!("../../../docs/runbooks/index.md");
-/// The maximum number of reconcile passes before the fake cluster must have settled.
+/// The maximum number of reconciles after which the operator must have nothing left to do.
 const MAX_SETTLE_PASSES: usize = 60;
 
 #[derive(Clone)]
@@ -53,51 +54,52 @@ pub(crate) struct FakeCluster {
     /// Whether reports carry the current time. Otherwise a proven node's report is always dated one
     /// hour after its proof.
     pub(crate) has_running_clocks: bool,
-    /// Nodes that do not answer.
+    /// Nodes whose sidecar does not answer the operator.
     pub(crate) mute: Vec<String>,
-    /// Nodes that answer while their store does not start.
+    /// Nodes whose sidecar answers, but whose store does not start.
     pub(crate) slow: Vec<String>,
     /// Nodes whose sidecar has just started and has not yet confirmed the proof that it remembers.
     pub(crate) starting: Vec<String>,
     /// Nodes whose warm-ups fail.
     pub(crate) failing: Vec<String>,
-    /// Nodes that have not written their copy to disk yet.
+    /// Nodes that have copied a donor, but have not yet written that data to disk.
     pub(crate) unwritten: Vec<String>,
-    /// Nodes with a full store.
+    /// Nodes whose store has reached its memory limit.
     pub(crate) full: Vec<String>,
     /// The facts that all stores report. The number of keys is set for each node.
     pub(crate) stores: StoreFacts,
     /// Whether each store reports its image tag as its version, instead of the version in `stores`.
     tags_are_versions: bool,
-    /// Nodes with a broken store, and their finding.
+    /// Nodes with a broken store, each with the reason that it reports.
     pub(crate) broken: BTreeMap<String, &'static str>,
-    /// Nodes that never receive their desired document.
+    /// Nodes that never receive their desired state from the operator.
     pub(crate) deaf: Vec<String>,
     /// Nodes with an image that cannot be pulled.
     pub(crate) blocked: Vec<String>,
     /// The images whose containers crash in a loop.
     pub(crate) crashing: Vec<String>,
-    /// Whether the operator's answers to REST calls are lost before they reach the node.
+    /// Whether the operator's answers get lost when it answers the REST calls that wait at a
+    /// sidecar.
     pub(crate) unheard: bool,
     /// The state of each sidecar, by pod name.
     pub(crate) lives: BTreeMap<String, Life>,
-    /// The object storage.
+    /// The fake object storage that holds backups.
     pub(crate) storage: storage::Storage,
     pub(crate) archive: archive::Archive,
     /// How many volumes were deleted.
     pub(crate) wiped: u32,
-    /// The API server's verdict on a dry run.
+    /// Decides how the fake API server answers the dry run of a pod.
     pub(crate) judge: fn(&Pod) -> TrialVerdict,
     /// The fake engines. If this is `None`, the test sets what the engines report.
     pub(crate) engines: Option<Engines>,
     /// Whether the engines support databases 1 to 15. With [`Engines`] they always do.
     pub(crate) knows_databases: bool,
-    /// The linked datacenter.
+    /// The fake ring of another datacenter, if this ring is linked to one.
     far: Option<datacenters::Far>,
     count: u64,
 }
 
-/// The state of a sidecar.
+/// The state of one fake sidecar.
 #[derive(Clone, Debug, Default)]
 #[expect(
     clippy::struct_excessive_bools,
@@ -111,14 +113,14 @@ pub(crate) struct Life {
     pub(crate) spent: bool,
     /// Whether the store's files hold proven data.
     pub(crate) before: bool,
-    /// The number of keys in the store's old files, until the data from a warm-up is written to
-    /// disk.
+    /// The number of keys in the store's old files. It is set only until the data from a warm-up is
+    /// written to disk.
     pub(crate) files: Option<u64>,
     /// How many warm-ups in a row have failed.
     pub(crate) failures: u32,
     /// When the node got its proof.
     pub(crate) since: Timestamp,
-    /// When the data on the node's volume last served.
+    /// The last time at which the node served the data that is on its volume.
     pub(crate) served_until: Option<Timestamp>,
     /// The record of which writes the store's files contain.
     pub(crate) account: Option<Account>,
@@ -130,20 +132,20 @@ pub(crate) struct Life {
     pub(crate) donor: String,
     /// The progress of the restore that the operator has requested.
     pub(crate) restore: Option<RestoreReport>,
-    /// Labels that stand for the store's data and for its saved previous data, so that tests can
-    /// compare them.
+    /// Labels that stand for the store's current data, and for the data that it had before a
+    /// restore. Tests compare the labels instead of real keys.
     pub(crate) data: String,
     pub(crate) previous: Option<String>,
-    /// The snapshot that the operator has requested.
+    /// The progress of the backup snapshot that the operator has requested.
     pub(crate) snapshot: Option<SnapshotReport>,
     pub(crate) archive: Option<ArchiveReport>,
-    /// The IDs of the credentials that the sidecar holds.
+    /// The IDs of the backup credentials that the sidecar holds.
     pub(crate) credentials: Vec<String>,
     /// The report on replica comparisons; `None` for a sidecar that does not support them.
     pub(crate) compare: Option<CompareReport>,
     /// The REST calls that wait at this sidecar for the operator's answer.
     pub(crate) calls: Vec<Call>,
-    /// The operator's answers to calls.
+    /// The operator's answers to the REST calls in `calls`.
     pub(crate) answered: Vec<CallOutcome>,
     /// The sequence numbers of the writes that the engine has received; `None` for an engine that
     /// does not number writes.
@@ -151,14 +153,14 @@ pub(crate) struct Life {
     /// Whether the numbers in `received` are approximate. The next warm-up clears this.
     pub(crate) is_approximate: bool,
     pub(crate) is_partial: bool,
-    /// The racks that the engine counts for quorums, if it has not yet applied the list in the
-    /// desired document.
+    /// The racks that the engine still counts for quorums, if it has not yet applied the list that
+    /// the operator has sent.
     pub(crate) counts: Option<Vec<String>>,
     /// The settings that the engine was started with.
     pub(crate) started_with: Option<dynomite_api::contract::SettingsByName>,
     /// What the engine reports about replication in its token, such as its role and log position.
     pub(crate) order: OrderFacts,
-    /// What the node reports about the use of modules that are about to be removed.
+    /// What the node reports about the use of Redis modules that are about to be removed.
     pub(crate) module_use: dynomite_api::contract::ModuleUse,
 }
 
@@ -171,7 +173,8 @@ pub(crate) fn defaults() -> Defaults {
     }
 }
 
-/// A resource `ring` in namespace `data` of racks `a`, `b`, ... in zones `zone-a`, ...
+/// A `DynomiteCluster` named `ring` in the namespace `data`, with racks `a`, `b`, ... in zones
+/// `zone-a`, `zone-b`, ...
 pub(crate) fn resource(racks: usize, nodes: u32) -> DynomiteCluster {
     let racks: Vec<_> = (0..racks)
         .map(|i| {
@@ -256,7 +259,8 @@ impl FakeCluster {
         plan
     }
 
-    /// Calls a part of the planner with the `Pass` that the first step would get.
+    /// Calls `part` of the planner with the inputs (`Pass`) that the first step of a reconcile
+    /// would get.
     pub(crate) fn in_pass<T>(&self, part: impl FnOnce(&Pass<'_>) -> T) -> T {
         let cluster = self.cluster();
         let ring = Ring::new(&cluster, &self.observed);
@@ -272,8 +276,8 @@ impl FakeCluster {
         })
     }
 
-    /// Runs one reconcile pass: plans, executes the actions, writes the status and advances one
-    /// tick. Returns the plan.
+    /// Runs one reconcile: plans, executes the actions, writes the status and advances one tick.
+    /// Returns the plan.
     pub(crate) fn pass(&mut self) -> Plan {
         self.read_access_sources();
         let plan = self.plan();
@@ -309,7 +313,7 @@ impl FakeCluster {
         self.resource.status = Some(made);
     }
 
-    /// Runs passes until nothing is left to do.
+    /// Reconciles until nothing is left to do.
     pub(crate) fn settle(&mut self) {
         for _ in 0..MAX_SETTLE_PASSES {
             let plan = self.pass();
@@ -349,17 +353,17 @@ impl FakeCluster {
         }
     }
 
-    /// The waits of the next plan.
+    /// What the next reconcile would report that it is waiting for.
     pub(crate) fn waits(&self) -> Vec<Wait> {
         self.plan().waits.into_iter().map(|w| w.wait).collect()
     }
 
-    /// The reasons of the next plan's waits.
+    /// The reason code of everything that the next reconcile would wait for.
     pub(crate) fn reasons(&self) -> Vec<&'static str> {
         self.waits().iter().map(Wait::reason).collect()
     }
 
-    /// The reason and the number of lost writes of each loss in the status.
+    /// The reason and the number of lost writes of each data loss that the status records.
     pub(crate) fn losses(&self) -> Vec<(dynomite_api::crd::LossReason, u64)> {
         let losses = self
             .resource
@@ -384,7 +388,7 @@ impl FakeCluster {
     }
 }
 
-/// One line for each action and wait of a plan.
+/// One line of text for each action of a plan, and for each thing that the plan waits for.
 pub(crate) fn summary(plan: &Plan) -> Vec<String> {
     let actions = plan
         .actions
@@ -397,7 +401,8 @@ pub(crate) fn summary(plan: &Plan) -> Vec<String> {
     actions.chain(waits).collect()
 }
 
-/// The targets of the actions of one step.
+/// Describes what each action acts on, for the actions that the planner step `step` has added to
+/// `plan`.
 pub(crate) fn targets(plan: &Plan, step: StepName) -> Vec<String> {
     let actions = plan.actions.iter().filter(|p| p.step == step);
     actions.map(|p| p.action.target()).collect()

@@ -1,8 +1,8 @@
-//! The safety check before a replica's data is discarded: which acknowledged writes would no
-//! replica have afterwards?
+//! Checks, before a replica's data is discarded, whether some acknowledged writes would then be on
+//! no replica.
 //!
-//! This check is called the gate. It sees the replicas of one token, and groups of writes. All
-//! writes of a group are on the same replicas:
+//! This check is called the gate. It sees the replicas of one token, and groups of writes. A
+//! group consists of writes that are all on the same replicas:
 //!
 //! ```text
 //!             a       b        c
@@ -11,9 +11,10 @@
 //! fate        Stays   Leaves   Copies(a) -> only the 3 writes are at risk
 //! ```
 //!
-//! There is no record of which replicas acknowledged a write. So after each step, at least half of
-//! the voters must still have a quorum's write. Otherwise the check for the next step would mistake
-//! it for a write that never reached a quorum.
+//! A step removes replicas, or replaces their data with a copy of another replica. There is no
+//! record of which replicas acknowledged a write. So a write that a quorum has acknowledged must
+//! still be on at least half of the voters after each step. Otherwise the check for the next step
+//! would mistake it for a write that never reached a quorum.
 //!
 //! `safety/writes` describes each step in these terms, and decides what to do about a risk.
 
@@ -21,9 +22,9 @@ use std::cmp::Reverse;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Replica {
-    /// Whether its rack counts for quorums.
+    /// Whether the replica's rack counts for quorums.
     pub(crate) votes: bool,
-    /// Whether its rack is in the spec.
+    /// Whether the replica's rack is in the spec.
     pub(crate) is_declared: bool,
 }
 
@@ -33,8 +34,8 @@ pub(crate) enum Hold {
     Has,
     /// The writes are in flight to the replica, on a connection that works.
     Coming,
-    /// The replica is missing the writes, and has lost its connection to their coordinator. They
-    /// may still arrive.
+    /// The replica is missing the writes, and has lost its connection to the node that received
+    /// them from the client. The writes may still arrive.
     InDoubt,
     Missed,
     /// The replica does not report its writes, so it may have them.
@@ -58,7 +59,8 @@ pub(crate) struct Writes {
     pub(crate) holds: Vec<Hold>,
 }
 
-/// What a step, together with the steps under way, does to the data of a replica.
+/// What happens to a replica's data in the operation that is being checked, or in an operation that
+/// is already running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
     Stays,
@@ -67,17 +69,17 @@ pub(crate) enum Fate {
     Copies(usize),
 }
 
-/// The risk that a step loses a group of writes.
+/// Describes how an operation that discards replicas' data could lose a set of writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Risk {
     /// Whether a quorum may have acknowledged the writes.
     pub(crate) of_quorum: bool,
-    /// A replica whose data is kept, and at which the writes may still arrive.
+    /// The index of a replica whose data is kept, and at which the writes may still arrive.
     pub(crate) in_doubt: Option<usize>,
 }
 
-/// The risk of losing a group of writes if the replicas meet these fates. `None` if there is no
-/// risk.
+/// The risk of losing a set of writes if each replica is kept, removed or overwritten as `fates`
+/// says. `holds` says which replicas have the writes. `None` if there is no risk.
 pub(crate) fn risk(replicas: &[Replica], holds: &[Hold], fates: &[Fate]) -> Option<Risk> {
     let all = || 0..replicas.len();
     let source = |x: usize| match fates[x] {
@@ -91,8 +93,8 @@ pub(crate) fn risk(replicas: &[Replica], holds: &[Hold], fates: &[Fate]) -> Opti
     let gives_up = |x: usize| fates[x] != Fate::Stays;
 
     let loses_quorum = unknown_holders(replicas, holds).is_some_and(|needed| {
-        // Assume the worst: of the replicas in an unknown state, those that have the writes are the
-        // ones that discard their data.
+        // Some replicas do not report whether they have the writes. Assume the worst: that those of
+        // them which have the writes are exactly those which discard their data.
         let unknown = needed.saturating_sub(voters(&|x| holds[x] == Hold::Unknown && gives_up(x)));
         let is_held = unknown > 0 || all().any(keeps);
         !is_held || voters(&keeps) + unknown < half(voters(&|x| source(x).is_some()))
@@ -110,8 +112,9 @@ pub(crate) fn may_be_of_quorum(replicas: &[Replica], holds: &[Hold]) -> bool {
     unknown_holders(replicas, holds).is_some()
 }
 
-/// If a quorum has acknowledged these writes, how many of the voters in an unknown state must have
-/// them. `None` if there are too few such voters, so that no quorum can have the writes.
+/// The number of voters in the state `Unknown` that must have these writes, supposing that a quorum
+/// has acknowledged them. `None` if there are too few such voters, so that no quorum can have the
+/// writes.
 fn unknown_holders(replicas: &[Replica], holds: &[Hold]) -> Option<usize> {
     let voters = |is: fn(Hold) -> bool| voters(replicas, holds, is);
     let needed = half(voters(|_| true)).saturating_sub(voters(Hold::gets));
@@ -123,14 +126,14 @@ fn voters(replicas: &[Replica], holds: &[Hold], is: fn(Hold) -> bool) -> usize {
     pairs.filter(|(it, hold)| it.votes && is(**hold)).count()
 }
 
-/// The smallest possible quorum. With an even number of voters, half of them may have been a
-/// majority before a rack was added or removed.
+/// The smallest number of replicas that may have been a quorum. With an even number of voters that
+/// is exactly half, because half may have been a majority before a rack was added or removed.
 fn half(voters: usize) -> usize {
     voters.div_ceil(2)
 }
 
-/// Chooses the reference: the candidate that the other replicas should copy, because that loses the
-/// fewest writes.
+/// Chooses the *reference*, the replica that the other replicas should copy. It is the candidate
+/// with which the fewest writes are lost.
 pub(crate) fn reference(
     replicas: &[Replica],
     writes: &[Writes],
@@ -154,12 +157,13 @@ pub(crate) fn reference(
         };
         let alike = (0..replicas.len()).filter(|y| is_alike(*y)).count();
         (
-            // Avoid a non-voter that is missing writes, because a comparison repairs only voters.
+            // Avoid a non-voter that is missing writes, because it would never get them: the
+            // comparison of replicas' data repairs only voters.
             total > 0 && !replicas[*x].votes,
             lacks(&of_majority),
             (of_quorum > 0, total > 0),
-            // Prefer a rack that stays in the spec. Once racks are removed, the remaining replicas
-            // may not show that those racks had the majority's writes.
+            // Prefer a replica whose rack stays in the spec. Once the other racks are removed, the
+            // remaining replicas may not reveal that a majority had certain writes.
             !replicas[*x].is_declared,
             (of_quorum, Reverse(alike), total),
         )

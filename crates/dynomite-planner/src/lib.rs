@@ -1,9 +1,10 @@
-//! Every decision of the operator as pure functions: the spec and the observed state go in, a plan and a status come out.
+//! Makes every decision of the operator, in pure functions. They take the spec and the observed
+//! state, and return a plan and a status.
 //!
 //! This crate has no Kubernetes client, clock or randomness: the time is an argument. The operator
 //! keeps no progress in memory, so every reconcile pass starts from the observed state.
 //!
-//! # A pass
+//! # One reconcile pass
 //!
 //! ```text
 //! Cluster::new       1. checks the resource, and resolves its defaults
@@ -42,7 +43,7 @@
 //! | `reason` | | the reasons in statuses and Events |
 //! | `helpers` | | digests, quantities, and `kubectl` commands for messages |
 //!
-//! Tests run whole passes against `fake_cluster`.
+//! Tests run whole reconcile passes against `fake_cluster`.
 //!
 //! # Adding a capability
 //!
@@ -117,6 +118,6 @@ pub use steps::orphans::{Orphaned, orphaned_backup, orphaned_restore};
 pub use steps::{blocked_by_spec, plan};
 pub use wait::{Lost, Notice, Wait, Weight};
 
-/// The reasons that the `DatacentersLevel` condition has during a planned detachment from the home
-/// datacenter, or while the ring joins its home.
+/// The reasons that the `DatacentersLevel` condition (datacenters in sync) has while the ring joins
+/// its home datacenter, or leaves it in a planned way.
 pub const JOINING: [&str; 3] = [reason::DETACHING, reason::DETACHED, reason::AWAITING_HOME];

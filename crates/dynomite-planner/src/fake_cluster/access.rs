@@ -1,4 +1,4 @@
-//! The Kubernetes objects that hold passwords and certificates.
+//! Fakes the Kubernetes objects that hold passwords and certificates.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! Carries out a plan's actions: at the nodes, as dry runs, or in Kubernetes.
+//! Carries out a plan's actions in the fake cluster: on the fake nodes, as dry runs, or in the fake
+//! Kubernetes.
 
 use k8s_openapi::api::core::v1::Pod;
 
@@ -14,7 +15,8 @@ use crate::spec::ObjectKind;
 impl FakeCluster {
     pub(crate) fn act(&mut self, action: &Action) {
         let result = self.kubernetes(|it| it.act(action));
-        // No test plans these actions from a stale view, so they must not fail.
+        // Require these actions to succeed. They fail only if they were planned from outdated
+        // objects, and no test does that.
         let must_succeed = matches!(
             action,
             Action::WriteAccess(_) | Action::MakeScratch(_) | Action::EndScratch { .. }

@@ -1,5 +1,7 @@
-//! Checks, for every plan of every test, the messages that advise a step that can lose data. Such a
-//! message must belong to a stall, mention the loss, and have its reason listed in the manual.
+//! Checks every status message that advises an administrator to do something that can lose data.
+//! The check runs on every plan of every test. Such advice is allowed only if the operator cannot
+//! continue without help. The message must also mention the loss, and the manual must list its
+//! reason.
 
 use crate::plan::Plan;
 use crate::reason;
@@ -16,8 +18,8 @@ const RISKY_STEPS: [&str; 7] = [
     "out-of-service=",
 ];
 
-/// The messages of these reasons advise a step that loses nothing, or correct a step that an
-/// administrator has already chosen.
+/// The reasons whose messages are exempt from the check. These messages advise a step that loses
+/// nothing, or correct a step that an administrator has already chosen.
 const HARMLESS: [&str; 2] = [reason::DOCUMENT_REFUSED, reason::ANNOTATION_IGNORED];
 
 const PAGE: &str = include_str!("../../../../docs/runbooks/risky-steps.md");

@@ -1,5 +1,6 @@
-//! Fake sidecars that archive a log without writes: in each tick, a leader advances the head of its
-//! token's chain of archived segments.
+//! Fakes the sidecars' archiving of the write log, for point-in-time recovery. No real writes are
+//! uploaded. In each tick, a leader only advances the *head*, the object that records where its
+//! token's archived log ends. A *chain* is a run of archived log without a gap.
 
 use std::collections::BTreeMap;
 
@@ -14,19 +15,19 @@ use super::{Engines, FakeCluster, Life, resource};
 
 #[derive(Clone, Default)]
 pub(crate) struct Archive {
-    /// Each token's chain, with the label of its data. A test removes an entry to imitate a gap in
-    /// the backlogs.
+    /// Each token's current archive chain and its head, with the label of the archived data. A test
+    /// removes an entry to imitate a gap in the log, after which a new chain begins.
     pub(crate) chains: BTreeMap<Token, (Chain, Head, String)>,
     newest: Option<ChainName>,
-    /// Whether the engines are too old to archive.
+    /// Whether the engines are too old to support archiving.
     pub(crate) is_unknown: bool,
-    /// Whether leaders stop advancing the heads of their chains when the desired document allows
-    /// that (`may_idle`).
+    /// Whether leaders stop advancing the heads of their chains when the operator allows idle
+    /// tokens to do so (`may_idle`).
     pub(crate) idles: bool,
 }
 
 impl FakeCluster {
-    /// A ring with `spec.backup.log`, before its first pass.
+    /// A ring that archives its writes (`spec.backup.log`), before its first reconcile.
     pub(crate) fn with_log(racks: usize, nodes: u32) -> Self {
         let mut world = Self::new(resource(racks, nodes));
         world.engines = Some(Engines::default());
@@ -36,7 +37,7 @@ impl FakeCluster {
         world
     }
 
-    /// The position of a snapshot that a node takes now.
+    /// The position in the archived log that a snapshot would have if the node took it now.
     pub(crate) fn log_position(&self, name: &str) -> Option<LogPosition> {
         let life = self
             .lives

@@ -1,4 +1,4 @@
-//! A fake remote datacenter, and what the local engines report about it.
+//! Fakes a remote datacenter, and what the local engines report about it.
 
 use dynomite_api::contract::{
     DatacenterId, Epoch, HomeFacts, HomeRole, LocalWriteFacts, OrderFacts, OrderPosition,
@@ -11,14 +11,16 @@ use serde_json::json;
 
 use super::{FakeCluster, Life};
 
-/// The datacenter `far`.
+/// The state of the fake remote datacenter, whose name is `far`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Far {
     pub(crate) epoch: Epoch,
     pub(crate) is_away: bool,
-    /// Whether a node can reach this datacenter only if its desired document contains a link.
+    /// Whether a local node can reach this datacenter only after the operator has sent it the
+    /// settings for a link between datacenters.
     pub(crate) needs_link: bool,
-    /// A label for this datacenter's data. A following node with another label needs a full copy.
+    /// A label that stands for this datacenter's data. A local node that replicates this
+    /// datacenter, but has another label, needs a full copy.
     pub(crate) data: String,
     pub(crate) lag: RemoteLag,
     pub(crate) store: Option<Release>,
@@ -30,7 +32,7 @@ pub(crate) struct Far {
 }
 
 impl FakeCluster {
-    /// Links the ring to `far`, and sets `spec.home`.
+    /// Links the ring to the remote datacenter `far`, and sets `spec.home`.
     pub(crate) fn name_home(&mut self, datacenter: &str, epoch: u16, is_forced: bool) {
         let home = json!({"datacenter": datacenter, "epoch": epoch, "forceEpoch": is_forced.then_some(epoch)});
         self.edit(|spec| spec.home = serde_json::from_value(home).expect("a home"));
@@ -50,7 +52,8 @@ impl FakeCluster {
         self.far.as_mut().expect("it is linked")
     }
 
-    /// Makes `far` the home, and consents to the loss of the ring's data.
+    /// Makes the remote datacenter `far` the home, and consents to the loss of the local ring's
+    /// data.
     pub(crate) fn follow_far(&mut self) {
         self.name_home("far", 1, false);
         self.far().epoch = Epoch {
@@ -68,7 +71,8 @@ impl FakeCluster {
         );
     }
 
-    /// Lets a node warm up from `far`, and updates what its engine reports.
+    /// Lets a node warm up from the remote datacenter `far`, and updates what the node's engine
+    /// reports.
     pub(super) fn live_with_far(&mut self, name: &str) {
         let (Some(far), Some(life)) = (&mut self.far, self.lives.get_mut(name)) else {
             return;

@@ -1,5 +1,5 @@
-//! Fake engines with leaders, for tests of rescaling. They delete, copy and hand over a sample of
-//! keys, and finish each task in one tick.
+//! Fakes engines with leaders, for tests of rescaling. They delete and copy a sample of keys, and
+//! hand the ownership of those keys to another token. Each such task takes one tick.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,11 +13,11 @@ use super::{FakeCluster, Life};
 
 #[derive(Clone, Default)]
 pub(crate) struct Engines {
-    /// The latest ring map that any engine knows.
+    /// The latest ring map (which token owns which key hashes) that any engine knows.
     map: Option<RingMap>,
     /// The hashes of the keys that each token's replicas store.
     pub(crate) keys: BTreeMap<Token, BTreeSet<Token>>,
-    /// If set, every copy fails with this cause.
+    /// If set, every attempt to copy keys to another token fails with this cause.
     pub(crate) failure: Option<FailureCause>,
     pub(crate) handovers_fail: bool,
 }

@@ -9,8 +9,8 @@ use crate::capabilities::restore::tests;
 use crate::observed::Seen;
 
 impl FakeCluster {
-    /// Removes a pod and its in-memory state. Its volume keeps the store's files and the last
-    /// desired document.
+    /// Removes a pod and its in-memory state. Its volume keeps the store's files, and the last
+    /// desired state that the operator sent.
     pub(crate) fn kill(&mut self, pod: &str) {
         self.observed.pods.remove(pod);
         self.observed.reports.remove(pod);
@@ -29,7 +29,8 @@ impl FakeCluster {
         }
     }
 
-    /// Crashes a store. It keeps the keys in its files, unless a load has overwritten them.
+    /// Crashes a store. The store keeps the keys in its files, unless loading a backup has
+    /// overwritten the files.
     pub(crate) fn crash_store(&mut self, name: &str) {
         if let Some(life) = self.lives.get_mut(name) {
             (life.proof, life.warming) = (None, false);
@@ -38,7 +39,8 @@ impl FakeCluster {
         }
     }
 
-    /// A node reports that it missed writes, and serves until a donor answers.
+    /// Makes a node report that it has missed writes, and that it continues to serve until a donor
+    /// answers.
     pub(crate) fn misses_writes(&mut self, name: &str) {
         let Some(Seen::Known(report)) = self.observed.reports.get_mut(name) else {
             panic!("it was heard");
@@ -51,8 +53,8 @@ impl FakeCluster {
         });
     }
 
-    /// Makes the leader of a replica comparison report the result. `broken` is the reason if the
-    /// comparison was aborted.
+    /// Makes the node that leads a comparison of the replicas' data report `found` as the result.
+    /// If the comparison was aborted, `broken` is the reason.
     pub(crate) fn ends_comparison(
         &mut self,
         leader: &str,

@@ -1,4 +1,4 @@
-//! The invariants that hold for every plan of every test.
+//! Checks the invariants that must hold for every plan of every test.
 
 use super::{FakeCluster, Life, summary};
 use crate::plan::{Action, Plan};
@@ -37,8 +37,8 @@ impl FakeCluster {
             life.filter(|_| self.observed.pods.contains_key(name))
         };
         let cluster = self.cluster();
-        // A ring that never served has no data to lose. A ring with one rack has no other replica
-        // to keep the data.
+        // Skip the check for a ring that has never served, because it has no data to lose. Also
+        // skip it for a ring with one rack, because no other replica could keep the data.
         let served = recreated_ring::served_since(&cluster, &self.observed).is_some();
         let matters = served && cluster.racks.len() > 1;
         let Some(life) = proven(&pod.to_owned()).filter(|_| matters) else {

@@ -1,4 +1,4 @@
-//! A kubelet without delays: a new pod runs at once, and a deleted pod is gone at once.
+//! Fakes a kubelet without delays: a new pod runs at once, and a deleted pod is gone at once.
 
 use k8s_openapi::api::core::v1::PodStatus;
 use serde_json::json;

@@ -1,4 +1,5 @@
-//! What an administrator does: spec edits, annotations and REST calls.
+//! Imitates what an administrator does: editing the spec, setting annotations and making REST
+//! calls.
 
 use dynomite_api::contract::{Call, CallOutcome, CallRequest};
 
@@ -7,8 +8,8 @@ use crate::plan::Plan;
 use crate::wait::Wait;
 
 impl FakeCluster {
-    /// Annotates the pod that the operator proposes when a token has no proven node left, to accept
-    /// the loss.
+    /// Follows the operator's advice for each token that has no proven node left: sets the
+    /// annotation `accept-loss` on the pod that the operator proposes.
     pub(crate) fn accept_proposals(&mut self, plan: &Plan) {
         for waiting in &plan.waits {
             if let Wait::NoProvenReplica(lost) = &waiting.wait
@@ -42,8 +43,8 @@ impl FakeCluster {
             .push(call);
     }
 
-    /// Runs passes until every REST call is answered. Returns, for each call, the name of the
-    /// created object or the reason for the refusal.
+    /// Reconciles until the operator has answered every REST call. Returns, for each call, the name
+    /// of the created object or the reason for the refusal.
     pub(crate) fn answers(&mut self) -> Vec<Result<String, String>> {
         for _ in 0..10 {
             if self.lives.values().all(|life| life.calls.is_empty()) {

@@ -1,4 +1,4 @@
-//! The fake sidecars: they accept desired documents, warm up, and report.
+//! Fakes the sidecars. They accept their desired state from the operator, warm up, and report.
 
 use std::collections::BTreeMap;
 
@@ -17,8 +17,8 @@ use crate::observed::Seen;
 use crate::observed::pod_status::module_files;
 
 impl FakeCluster {
-    /// Delivers a desired document. Its generation must be one above that of the node's current
-    /// document.
+    /// Delivers a new desired state to a node. Asserts that its generation is one above that of the
+    /// node's current desired state.
     pub(super) fn assign(&mut self, node: &str, desired: &NodeDesired) {
         let Some(pod) = self.observed.pods.get(node) else {
             return;
@@ -76,7 +76,7 @@ impl FakeCluster {
             let proven = |donor: &Donor| before.get(&donor.name).is_some_and(|d| d.proof.is_some());
             let is_replaced = loads || desired.donors.iter().any(proven);
             if *why == FINDING_FILES_SPOILT && is_replaced {
-                // The files are moved aside, and the store starts empty.
+                // Imitate the sidecar, which moves corrupt files aside and starts the store empty.
                 self.broken.remove(name);
                 (life.before, life.keys, life.data) = (false, 0, String::new());
             } else if order.is_none_or(|order| order.goal != RestoreGoal::Stage) {

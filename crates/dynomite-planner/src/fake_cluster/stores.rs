@@ -22,7 +22,7 @@ impl FakeCluster {
         self.edit(|spec| spec.maintenance_windows.clear());
     }
 
-    /// The messages of the waits with this reason.
+    /// The status messages with this reason that the next reconcile would report, joined together.
     pub(crate) fn says(&self, reason: &str) -> String {
         let waits = self.waits();
         let found = waits.iter().filter(|it| it.reason() == reason);

@@ -1,5 +1,5 @@
-//! Tests the gate exhaustively for three to five replicas. A set of replicas is a bit mask here,
-//! and the tests compute the expected results from those sets.
+//! Tests the check for lost writes (the gate) exhaustively, for three to five replicas. A set of
+//! replicas is a bit mask here, and the tests compute the expected results from those sets.
 
 use std::collections::BTreeSet;
 
@@ -19,8 +19,8 @@ fn subsets(set: Set) -> impl Iterator<Item = Set> + Clone {
     (0..=set).filter(move |it| it & !set == 0)
 }
 
-/// Rings of each size, as all racks and the racks that count for quorums. At most two racks do not
-/// count.
+/// The rings to test. Each is a pair: the set of all racks, and the set of racks that count for
+/// quorums. At most two racks do not count.
 fn rings() -> impl Iterator<Item = (Set, Set)> {
     let first = |count: u32| (1 << count) - 1;
     (3..=5).flat_map(move |all| (3..=all).map(move |voters| (first(all), first(voters))))
@@ -53,7 +53,7 @@ impl Step {
     }
 }
 
-/// The replicas that exist, as the operator sees them.
+/// What the operator sees of a token's replicas: which exist, which vote and which are unreachable.
 #[derive(Clone, Copy, Debug)]
 struct View {
     all: Set,
@@ -100,8 +100,8 @@ fn a_step_has_a_risk_exactly_if_some_state_of_the_unreachable_replicas_loses_a_w
     let (mut safe, mut risky) = (0, 0);
     for (all, voters) in rings() {
         let steps = subsets(all).flat_map(|leave| {
-            // Two donors cover all cases: the first replica represents the voters, and the last the
-            // non-voters.
+            // Try only two donors, because they cover all cases: the first replica represents the
+            // voters, and the last replica represents the non-voters.
             let donors = [0, members(all).count() - 1];
             subsets(all & !leave)
                 .flat_map(move |copy| donors.map(|donor| Step { leave, copy, donor }))
@@ -125,8 +125,8 @@ fn a_step_has_a_risk_exactly_if_some_state_of_the_unreachable_replicas_loses_a_w
                     );
                     let risk = view.ask(seen, step);
                     let found = (risk.is_some(), risk.is_some_and(|it| it.of_quorum));
-                    // The gate may overestimate the risk if the donor is unreachable, because it
-                    // does not rely on that donor's data.
+                    // Allow the check to overestimate the risk if the donor is unreachable, because
+                    // the check does not rely on an unreachable donor's data.
                     let is_exact = !has(unreachable, step.donor) || step.copy == 0;
                     let agrees =
                         |expected: bool, found: bool| found == expected || found && !is_exact;
@@ -142,8 +142,8 @@ fn a_step_has_a_risk_exactly_if_some_state_of_the_unreachable_replicas_loses_a_w
     assert!(safe > 10_000 && risky > 10_000, "{safe} {risky}");
 }
 
-/// The gate remembers nothing between steps, and different replicas may be unreachable at each
-/// step.
+/// Tries every sequence of steps that the check permits. The check remembers nothing between steps,
+/// and different replicas may be unreachable at each step.
 #[test]
 fn no_order_of_permitted_steps_loses_a_write_of_a_majority() {
     for (all, voters) in rings() {
@@ -178,7 +178,8 @@ fn no_order_of_permitted_steps_loses_a_write_of_a_majority() {
     }
 }
 
-/// A partition has left one write with a majority, and many writes with a minority.
+/// Tests the removal of racks after a network partition, which has left one write on a majority of
+/// the replicas, and many other writes on a minority.
 #[test]
 fn a_ring_shrinks_to_any_of_its_racks_after_a_partition_and_keeps_the_majoritys_write() {
     for (all, _) in rings().filter(|(all, voters)| all == voters) {
@@ -194,8 +195,9 @@ fn a_ring_shrinks_to_any_of_its_racks_after_a_partition_and_keeps_the_majoritys_
     }
 }
 
-/// Shrinks a ring as the planner does: the remaining replicas copy the reference, and the others
-/// are removed, first those that differ from it.
+/// Shrinks a ring to the `declared` racks, as the planner does. The remaining replicas copy the
+/// reference (the replica with which the fewest writes are lost). The other replicas are removed,
+/// beginning with those that differ from the reference.
 fn shrink(mut all: Set, declared: Set, mut holders: [Set; 2]) -> [Set; 2] {
     loop {
         let view = View {
@@ -221,8 +223,9 @@ fn shrink(mut all: Set, declared: Set, mut holders: [Set; 2]) -> [Set; 2] {
             return holders;
         };
         let step = Step { leave, copy, donor };
-        // When five replicas shrink to four, a minority of two becomes half. The gate then asks for
-        // a needless comparison, which is tolerated.
+        // Tolerate a needless refusal when five replicas shrink to four. The two replicas with the
+        // minority's writes are then half of the voters, so the check takes them for a possible
+        // quorum.
         let has_grown = all.count_ones() == 4 && is_half(holders[1], all);
         let is_refused =
             view.refuses(holders[0], step) || view.refuses(holders[1], step) && !has_grown;

@@ -5,7 +5,8 @@ use serde::Serialize;
 
 /// A digest of anything that serialises: 32 hexadecimal digits.
 pub fn digest(value: &impl Serialize) -> String {
-    // Objects, strings and string maps always serialise.
+    // Ignoring the error is safe, because Kubernetes objects, strings and string maps always
+    // serialise.
     let bytes = serde_json::to_vec(value).unwrap_or_default();
     let mut text = Sha256::of(&bytes).to_string();
     text.truncate(32);

@@ -1,4 +1,4 @@
-//! The `StatefulSet` controller and the garbage collector.
+//! Imitates the `StatefulSet` controller and the garbage collector.
 
 use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec, StatefulSetStatus};
 use k8s_openapi::api::core::v1::{

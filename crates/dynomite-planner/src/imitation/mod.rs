@@ -31,7 +31,8 @@ pub enum CallRefused {
     Invalid,
 }
 
-/// What has happened to the pod with this name, or to its claim.
+/// An event that has happened to the pod with this name, or to its volume claim. The caller reacts
+/// to it in place of a kubelet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     ClaimMade(String),
@@ -96,7 +97,8 @@ impl<'a> Kubernetes<'a> {
         metadata.creation_timestamp = Some(Time(self.now));
     }
 
-    /// Carries out an action. Actions for nodes and dry runs change nothing here.
+    /// Carries out an action of the operator. Actions that go to a sidecar, and dry runs, change
+    /// nothing here.
     pub fn act(&mut self, action: &Action) -> Result<(), CallRefused> {
         match action {
             Action::Apply(object) => return self.apply(object),

@@ -1,4 +1,5 @@
-//! The built-in Kubernetes objects, with their UIDs and resource versions.
+//! Imitates how the API server applies and deletes built-in objects, with their UIDs and resource
+//! versions.
 
 use std::collections::BTreeMap;
 
@@ -137,7 +138,8 @@ impl Kubernetes<'_> {
         Ok(())
     }
 
-    /// Only sets the pod's deletion timestamp. The caller's kubelet then terminates the pod.
+    /// Marks a pod for deletion by setting its deletion timestamp. The caller, acting as the
+    /// kubelet, then terminates the pod.
     pub fn delete_pod(&mut self, name: &str) {
         let version = self.bump();
         if let Some(pod) = self.objects.pods.get_mut(name)

@@ -1,4 +1,5 @@
-//! Backups and restores, with their finalizers.
+//! Imitates how the API server stores `DynomiteBackup` and `DynomiteRestore` objects, including
+//! their finalizers.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

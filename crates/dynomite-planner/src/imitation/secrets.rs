@@ -21,7 +21,7 @@ impl Kubernetes<'_> {
             uid: self.fresh("secret"),
             owner_uid: self.resource.metadata.uid.clone(),
             complete: true,
-            // The operator backdates its certificates to allow for clock skew.
+            // Backdate the certificate, as the real operator does to allow for clock skew.
             not_before: Some(now - SignedDuration::from_hours(24)),
             not_after: now.checked_add(SignedDuration::from_hours(24 * 365)).ok(),
             ca_renewal: Some(now + SignedDuration::from_hours(24 * 2440)),

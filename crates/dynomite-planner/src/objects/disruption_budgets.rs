@@ -1,4 +1,5 @@
-//! The `PodDisruptionBudget`s, which allow one eviction at a time for each token in the datacenter.
+//! Builds the `PodDisruptionBudget`s, which allow one eviction at a time among the replicas of each
+//! token.
 
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -9,8 +10,8 @@ use crate::observed::pod_status::LABEL_ORDINAL;
 use crate::ring::Ring;
 use crate::spec::{Cluster, DeclaredRack};
 
-/// Builds the budgets. A ring of one rack gets no budget, which would block every drain and protect
-/// nothing.
+/// Builds one PodDisruptionBudget for each token. A ring of one rack gets none, because a budget
+/// would block every drain and protect nothing.
 ///
 /// A budget per rack would let all replicas of a token be evicted at once. A single budget for the
 /// datacenter could block for ever the drain of a machine that runs two nodes of one rack. So each
@@ -20,8 +21,8 @@ use crate::spec::{Cluster, DeclaredRack};
 ///
 /// Budgets never overlap: Kubernetes does not evict a pod that two budgets select.
 ///
-/// `leaving` is the number of racks that are being removed. They count too, because the selector
-/// matches their pods.
+/// `leaving` is the number of racks that are being removed. These racks count too, because the
+/// budget's selector matches their pods.
 pub(crate) fn disruption_budgets(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -41,8 +42,8 @@ pub(crate) fn disruption_budgets(
     let ordinals = 0..ring.tokens.by_ordinal.len();
     ordinals
         .map(|ordinal| {
-            // Kubernetes only counts ready pods. A replica that is ready but cannot vote is as bad
-            // as an evicted replica, so allow no eviction.
+            // Allow no eviction while some replica is ready but cannot vote. That replica is as
+            // useless for a quorum as an evicted one, but Kubernetes would count it as available.
             let mut replicas = ring
                 .all()
                 .filter(|it| it.ordinal == ordinal && ring.counts(it));
@@ -52,12 +53,14 @@ pub(crate) fn disruption_budgets(
         .collect()
 }
 
-/// The `unhealthyPodEvictionPolicy`: when a drain may evict a pod that is running but not ready.
+/// The `unhealthyPodEvictionPolicy`, which says when a drain may evict a pod that is running but
+/// not ready.
 fn unready_pods(cluster: &Cluster) -> &'static str {
     if cluster.persistent() {
         "AlwaysAllow"
     } else {
-        // During an outage the memory of an unready pod may hold the last copy of the data.
+        // Protect unready pods of a ring without volumes, because during an outage their memory may
+        // hold the last copy of the data.
         "IfHealthyBudget"
     }
 }
@@ -70,8 +73,9 @@ fn budget(cluster: &Cluster, staying: usize, ordinal: usize) -> PodDisruptionBud
     let budget = PodDisruptionBudget {
         metadata: owned(cluster, name, None),
         spec: Some(PodDisruptionBudgetSpec {
-            // `maxUnavailable: 1` would never allow an eviction. Kubernetes would subtract it from
-            // the total size of the StatefulSets, but this budget selects only one pod of each.
+            // Use `minAvailable`, because `maxUnavailable: 1` would never allow an eviction.
+            // Kubernetes would subtract the 1 from the total size of the StatefulSets, but this
+            // PodDisruptionBudget selects only one pod of each StatefulSet.
             min_available: Some(IntOrString::Int(spared)),
             selector: Some(super::matching(labels)),
             unhealthy_pod_eviction_policy: Some(unready_pods(cluster).to_owned()),

@@ -1,4 +1,4 @@
-//! The pod that test-runs changed images once, before any node gets them.
+//! Builds the pod that test-runs changed container images once, before any node gets them.
 
 use dynomite_api::annotations::{APP_SCRATCH, LABEL_COMPONENT, LABEL_NAME};
 use dynomite_protocol::store::ModuleFile;
@@ -21,9 +21,9 @@ pub(crate) fn image_check(cluster: &Cluster, modules: &[ModuleFile]) -> Pod {
         None => &["dynomite", "--version"],
     };
     let engine = engine.map(|image| container("dynomite", image, command));
-    // A module's path depends on the image's vendor, which is not known yet, so each possible path
-    // gets its own container. The second `--loadmodule` names a file that cannot exist, which makes
-    // the store exit after it has tried the first.
+    // Give each possible path of a Redis module its own container, because the path depends on the
+    // image's vendor, which is not known yet. The second `--loadmodule` names a file that cannot
+    // exist, so that the store exits after it has tried the real module.
     let trials =
         modules
             .iter()
@@ -55,7 +55,8 @@ pub(crate) fn image_check(cluster: &Cluster, modules: &[ModuleFile]) -> Pod {
     }
 }
 
-/// The name and the module path of each container that test-loads a module.
+/// The containers that try to load a Redis module, one for each possible path. Returns each
+/// container's name and that path.
 pub(crate) fn module_trials(file: &ModuleFile) -> impl Iterator<Item = (String, &str)> {
     let name = file.module.name().to_lowercase();
     let paths = file.paths().into_iter().enumerate();
@@ -63,15 +64,15 @@ pub(crate) fn module_trials(file: &ModuleFile) -> impl Iterator<Item = (String, 
 }
 
 fn container(name: &str, image: &str, command: &[&str]) -> Container {
-    // A ResourceQuota may require every container to have requests and limits.
+    // Set limits, because a ResourceQuota may require every container to have requests and limits.
     let amounts = [("cpu", "100m"), ("memory", "64Mi")];
     let amounts = amounts.map(|(name, amount)| (name.to_owned(), Quantity(amount.to_owned())));
     Container {
         name: name.to_owned(),
         image: Some(image.to_owned()),
         command: Some(pod::words(command)),
-        // Puts the end of the log into the pod's status, because the operator has no permission to
-        // read logs.
+        // Have the kubelet copy the end of the log into the pod's status, because the operator has
+        // no permission to read logs.
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
         resources: Some(ResourceRequirements {
             limits: Some(amounts.into()),

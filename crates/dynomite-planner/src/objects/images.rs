@@ -1,5 +1,5 @@
-//! The default images of a ring. A ring keeps its recorded images, so that an upgrade of the
-//! operator restarts no pod.
+//! Chooses the default images of a ring. An existing ring keeps the images that are recorded on its
+//! `StatefulSet`s, so that an upgrade of the operator restarts no pod.
 
 use dynomite_api::annotations::ANNOTATION_IMAGES;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -44,22 +44,23 @@ impl Images {
         }
     }
 
-    /// The timeout of the startup and readiness probes, in seconds. It is a compromise: the engine
-    /// still serves while the sidecar is slow, but a frozen pod stays in the Services for this
-    /// long.
+    /// The timeout of the startup and readiness probes, in seconds. It is a compromise. A long
+    /// timeout keeps a pod in service when only its sidecar is slow. But a frozen pod also stays in
+    /// the Services for this long.
     pub(super) fn probe_timeout(&self) -> i32 {
         if self.patient_probes { 5 } else { 2 }
     }
 
-    /// The timeout of the liveness probe, in seconds. It can be long, because the launcher restarts
-    /// a hung sidecar much sooner. Unlike the kubelet, the launcher does not kill a sidecar that is
-    /// only starved of CPU.
+    /// The timeout of the liveness probe, in seconds. It can be long, because the launcher (the
+    /// sidecar's parent process) restarts a hung sidecar much sooner. Unlike the kubelet, the
+    /// launcher does not kill a sidecar that is only starved of CPU.
     pub(super) fn liveness_timeout(&self) -> i32 {
         if self.patient_probes { 30 } else { 5 }
     }
 
-    /// The images of a rack: its recorded images, else those of another rack, else the
-    /// installation's. An approved upgrade selects the installation's images.
+    /// The images that a rack should run. These are the images recorded on its `StatefulSet`, or
+    /// else those of another rack, or else the defaults of the installed operator. Once an
+    /// administrator has approved the upgrade, they are always those defaults.
     pub(crate) fn of_rack(cluster: &Cluster, observed: &Observed, rack: &str) -> Self {
         let fresh = Self::of_installation(cluster);
         if cluster.approves_upgrade() {
@@ -76,8 +77,9 @@ impl Images {
     }
 }
 
-/// Reads the images from the pod template, for a ring whose images annotation is missing or
-/// unreadable. Falling back to the installation's images would replace every pod without approval.
+/// Reads the images from the pod template, for a ring whose annotation with the images is missing
+/// or unreadable. Falling back to the operator's default images would replace every pod without an
+/// administrator's approval.
 fn in_template(cluster: &Cluster, set: &StatefulSet) -> Option<Images> {
     let pod = set.spec.as_ref()?.template.spec.as_ref()?;
     let container = |name: &str| {

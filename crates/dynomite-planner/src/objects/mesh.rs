@@ -1,5 +1,5 @@
-//! Service meshes: the ports that must bypass their proxies, and advice for when a mesh or a
-//! network policy may be keeping the operator from reaching a node.
+//! Supports service meshes. Lists the ports that must bypass a mesh's proxies, and gives advice
+//! when a mesh or a network policy may keep the operator from reaching a node.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use crate::observed::pod_status;
 use crate::ring::{Node, Ring};
 use crate::spec::Cluster;
 
-/// A mesh that adds a proxy to each pod.
+/// The settings of one kind of service mesh that adds a proxy to each pod.
 pub(crate) struct Mesh {
     kind: ServiceMesh,
     container: &'static str,
@@ -24,8 +24,8 @@ pub(crate) struct Mesh {
     /// The port on which this proxy receives traffic from the clients' proxies, whichever port the
     /// client dialled.
     tunnel: Option<u16>,
-    /// The default namespace of the control plane, and its ports that a proxy must reach in order
-    /// to start.
+    /// The default namespace of the mesh's control plane, and the ports there that a proxy must
+    /// reach in order to start.
     control_plane: (&'static str, &'static [u16]),
 }
 
@@ -57,8 +57,8 @@ const MESHES: [Mesh; 2] = [
 /// The pod annotations from the spec, plus the annotations that the mesh needs.
 ///
 /// Adds the ring's peer and sidecar ports to any bypass ports that the spec already lists. These
-/// ports have their own mutual TLS. Also, peers and the operator dial pods by IP address before the
-/// pods are ready, which a proxy may refuse.
+/// two ports need no proxy, because they have their own mutual TLS. A proxy could also refuse their
+/// connections, because peers and the operator dial pods by IP address before the pods are ready.
 pub(super) fn pod_annotations(cluster: &Cluster) -> Pairs {
     let mut annotations = cluster.spec.pod.annotations.clone();
     let mut add = |key: &str, ports: &[u16]| {
@@ -102,8 +102,9 @@ impl Mesh {
     }
 }
 
-/// Advice for a pod in Istio's ambient mode, which has no proxy in the pod and no bypass ports. All
-/// traffic arrives at one port, so a network policy could not distinguish clients from peers.
+/// Advises the user to take a pod out of Istio's ambient mode, if the pod is in it. That mode has
+/// no proxy in the pod and no bypass ports. All traffic arrives at one port, so a network policy
+/// could not distinguish clients from peers.
 pub(crate) fn ambient_advice(node: &Node<'_>) -> Option<String> {
     let redirection = node.pod_annotation("ambient.istio.io/redirection");
     redirection.filter(|it| *it == "enabled").map(|_| format!(
@@ -112,7 +113,8 @@ pub(crate) fn ambient_advice(node: &Node<'_>) -> Option<String> {
     ))
 }
 
-/// Adds the likely cause to the error of a failed request for a node's report.
+/// Explains why the operator's request for a node's report has failed, by adding the likely cause
+/// to `error`.
 pub(crate) fn explain(ring: &Ring<'_>, node: &Node<'_>, error: &str) -> String {
     if let Some(cause) = &node.silence {
         return cause.message.clone();

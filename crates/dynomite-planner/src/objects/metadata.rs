@@ -1,5 +1,5 @@
-//! The labels, annotations and owner of a ring's objects, and the entries of the spec that they
-//! override.
+//! Builds the labels, annotations and owner references of a ring's objects, and warns where these
+//! override entries of the spec.
 //!
 //! Argo CD 2 finds an application's objects by the label `app.kubernetes.io/instance`. The operator
 //! puts the ring's name into the same label, and cannot change that, because selectors are
@@ -26,7 +26,8 @@ use crate::wait::Notice;
 /// The labels that a `StatefulSet` sets on its pods, whatever its template says.
 const SET_BY_KUBERNETES: [&str; 3] = [LABEL_POD, LABEL_ORDINAL, "controller-revision-hash"];
 
-/// The labels that select a cluster's pods. Selectors are immutable, so never add a label.
+/// The labels that select a cluster's pods. Never add a label here, because the selectors of
+/// existing `StatefulSet`s are immutable.
 pub(crate) fn selector(cluster: &Cluster, rack: Option<&str>) -> Pairs {
     let mut labels = pairs([(LABEL_NAME, APP_NAME), (LABEL_INSTANCE, &cluster.id.name)]);
     if let Some(rack) = rack {
@@ -80,7 +81,8 @@ pub(crate) fn notice(cluster: &Cluster) -> Option<Notice> {
         labels.retain(|key, _| !SET_BY_KUBERNETES.contains(&key.as_str()));
         compare("pod.labels", &spec.pod.labels, &labels);
     }
-    // A mesh's lists of ports are extended, not overridden.
+    // Compare with the annotations that already include the service mesh's bypass ports, because
+    // the operator only extends the user's lists of ports, which needs no warning.
     let annotations = mesh::pod_annotations(cluster);
     compare("pod.annotations", &annotations, &pod::annotations(cluster));
     if let Some(service) = &spec.service {

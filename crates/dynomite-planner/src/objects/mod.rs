@@ -54,7 +54,8 @@ fn matching(labels: Pairs) -> LabelSelector {
     }
 }
 
-/// Annotates the object with its digest, so that a removed field is detected too.
+/// Annotates the object with a digest of itself. By comparing digests, the operator notices any
+/// change to the desired object, even the removal of a field.
 pub(crate) fn seal<T: Serialize + ResourceExt>(mut object: T) -> T {
     let digest = digest(&object);
     let annotations = object.annotations_mut();

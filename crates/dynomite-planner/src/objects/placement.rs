@@ -1,5 +1,5 @@
-//! The scheduling rules for a ring's pods. Above all, they keep the replicas of a token on
-//! different machines.
+//! Builds the scheduling rules for a ring's pods. Above all, they keep the replicas of a token on
+//! different Kubernetes nodes.
 
 use dynomite_api::crd::RackSpec;
 use k8s_openapi::api::core::v1::{
@@ -14,8 +14,8 @@ use crate::spec::{Cluster, DeclaredRack};
 const ZONE: &str = "topology.kubernetes.io/zone";
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
-/// The weight of the anti-affinity between replicas. If a machine with two replicas of a token
-/// fails, the token loses its quorum.
+/// The weight of the anti-affinity between replicas. It is the maximum, because a token loses its
+/// quorum if a Kubernetes node with two of its replicas fails.
 const WEIGHT_OF_REPLICA: i32 = 100;
 /// The weight of the anti-affinity to all other pods of the ring, which only pods of release 0.5 or
 /// earlier have. Later releases leave it out, because Karpenter treats a preferred anti-affinity as
@@ -66,8 +66,8 @@ pub(super) fn node_selector(rack: &DeclaredRack, declared: Option<&RackSpec>) ->
     labels
 }
 
-/// A memory-only ring tolerates unreachable Kubernetes nodes, because an eviction would wipe its
-/// pods.
+/// The tolerations of a rack's pods. A ring without volumes also tolerates Kubernetes nodes that
+/// are unreachable or not ready, because an eviction would wipe the data in its pods.
 pub(super) fn tolerations(cluster: &Cluster, declared: Option<&RackSpec>) -> Vec<Toleration> {
     let mut list = declared.map_or_default(|r| r.tolerations.clone());
     if !cluster.has_volumes() {

@@ -1,4 +1,5 @@
-//! The pod of a node: sidecar, store and engine, under the restricted Pod Security level.
+//! Builds the pod template of a node, with its sidecar, store and engine. The pod meets the
+//! restricted Pod Security level.
 
 use std::collections::BTreeMap;
 
@@ -34,17 +35,18 @@ use crate::spec::{CLAIM, Cluster, DeclaredRack, settings};
 
 /// The user and group of our image, and the default for all containers.
 const USER: i64 = 65_532;
-/// The shared volume holds sockets, rendered files and the launcher's binary.
+/// The size limit of the in-memory volume that the containers share. It holds sockets, generated
+/// configuration files, and the binary of the launcher (the parent process in each container).
 const RUN_SIZE: &str = "64Mi";
-/// The TTL, in seconds, of the service account token for a backup store. The kubelet renews the
-/// token long before it expires.
+/// The TTL, in seconds, of the service account token with which the sidecar authenticates to backup
+/// storage. The kubelet renews the token long before it expires.
 const TOKEN_TTL_SECONDS: i64 = 3600;
-/// How many seconds before the end of the pod's termination grace period the launcher stops waiting
-/// for the sidecar.
+/// At shutdown, the launcher (the parent process of the store or the engine) waits for the sidecar.
+/// It stops waiting this many seconds before the end of the pod's termination grace period.
 const LAUNCHER_MARGIN: i64 = 5;
 /// The failure threshold of the startup probe, in effect unlimited. A starting sidecar waits for
-/// its desired document from the operator, and killing the sidecar would not make the document
-/// arrive sooner.
+/// the operator to send its configuration, and killing the sidecar would not make that arrive
+/// sooner.
 const STARTUP_FAILURES: i32 = 1_000_000;
 /// The default CPU request of each container. On a busy machine, CPU time is shared in proportion
 /// to the requests. The data of a warm-up passes through the sidecar, so the sidecar needs the same
@@ -128,8 +130,8 @@ pub(super) fn labels(cluster: &Cluster, rack: &DeclaredRack) -> Pairs {
 }
 
 pub(super) fn annotations(cluster: &Cluster) -> Pairs {
-    // A pod has no owner while the operator recreates its StatefulSet, so Argo CD must be told not
-    // to prune it.
+    // Tell Argo CD not to prune the pod, because the pod has no owner while the operator recreates
+    // its StatefulSet.
     let mut annotations = metadata::annotations();
     annotations.extend(super::mesh::pod_annotations(cluster));
     annotations.extend(store_kind::annotation(cluster));
@@ -178,7 +180,8 @@ fn spec(
     spec
 }
 
-/// The service account for the cloud identity of backups, if any.
+/// The service account that gives the pods their cloud identity for access to backup storage, if
+/// the spec sets one.
 pub(super) fn identity_of(cluster: &Cluster) -> Option<String> {
     let backup = cluster.spec.backup.as_ref()?;
     backup.service_account_name.clone()
@@ -277,15 +280,17 @@ fn sidecar_mounts(cluster: &Cluster) -> Vec<VolumeMount> {
     mounts
 }
 
-/// The backup stores that use a role, each with its identity.
+/// The S3 backup stores that are accessed with a cloud role instead of static keys, each with the
+/// settings of that role.
 fn opened_by_role(cluster: &Cluster) -> impl Iterator<Item = (&BackupStore, &S3Identity)> {
     let backup = cluster.spec.backup.iter();
     let stores = backup.flat_map(|backup| &backup.stores);
     stores.filter_map(|store| Some((store, store.s3.as_ref()?.identity.as_ref()?)))
 }
 
-/// A projected service account token for each backup store that uses a role. These tokens have
-/// another audience, so they give no access to the Kubernetes API.
+/// Builds the volume with a projected service account token for each backup store that is accessed
+/// with a cloud role. The audience of these tokens is not the API server, so they give no access to
+/// the Kubernetes API.
 fn tokens(cluster: &Cluster) -> Option<Volume> {
     let sources = opened_by_role(cluster).map(|(store, identity)| VolumeProjection {
         service_account_token: Some(ServiceAccountTokenProjection {
@@ -307,16 +312,16 @@ fn tokens(cluster: &Cluster) -> Option<Volume> {
     })
 }
 
-/// The backup stores that are volumes, each with the name of its claim.
+/// The backup stores that are volumes and not buckets, each with the name of its volume claim.
 fn local_stores(cluster: &Cluster) -> impl Iterator<Item = (&BackupStore, &str)> {
     let backup = cluster.spec.backup.iter();
     let stores = backup.flat_map(|backup| &backup.stores);
     stores.filter_map(|store| Some((store, store.local.as_ref()?.claim_name.as_str())))
 }
 
-/// The volume name for a backup store. Both kinds of name may have 63 characters, so the store's
-/// name is truncated to fit the prefix. If two truncated names collide, the later store's name gets
-/// a digest appended.
+/// The name of the pod's volume for a backup store. The backup store's name is truncated, because
+/// it may have 63 characters, and the volume's name may have no more although it adds a prefix. If
+/// two truncated names collide, the later one gets a digest appended.
 fn backup_volume(cluster: &Cluster, store: &BackupStore) -> String {
     let cut = |store: &BackupStore| {
         let name = format!("{BACKUPS}{:.48}", store.name);
@@ -353,8 +358,8 @@ fn engine(cluster: &Cluster, images: &Images) -> Container {
     variables.push(field_of_pod(env::POD_IPS, "status.podIPs"));
     variables.push(EnvVar {
         name: env::RING.to_owned(),
-        // The ring is identified by name and not by UID. A recreated cluster replaces its pods one
-        // by one, so old and new pods must accept each other.
+        // Identify the ring by name and not by UID. A recreated `DynomiteCluster` has a new UID and
+        // replaces its pods one by one, so old and new pods must accept each other.
         value: Some(format!("{}/{}", cluster.id.namespace, cluster.id.name)),
         ..EnvVar::default()
     });
@@ -388,8 +393,9 @@ pub(super) fn words(words: &[&str]) -> Vec<String> {
     words.iter().map(|&word| word.to_owned()).collect()
 }
 
-/// The command that runs a program under the launcher. At shutdown the launcher waits for the
-/// sidecar, but only until shortly before the pod's termination grace period ends.
+/// The container command that runs `program` as a child of the launcher, our small supervisor
+/// process. At shutdown the launcher waits for the sidecar, but only until shortly before the pod's
+/// termination grace period ends.
 fn launch(cluster: &Cluster, name: &str, modules: &[ModuleFile], program: &[&str]) -> Vec<String> {
     let pod = cluster.spec.pod.termination_grace_period_seconds;
     let grace = (pod - LAUNCHER_MARGIN).max(pod / 2).max(1).to_string();
@@ -481,7 +487,8 @@ pub(super) fn volumes(cluster: &Cluster) -> Vec<Volume> {
     let mut list = vec![
         Volume {
             name: RUN.to_owned(),
-            // In memory: the content describes processes, and must not survive a reboot.
+            // Keep this volume in memory, because its content describes running processes and must
+            // not survive a reboot.
             empty_dir: Some(EmptyDirVolumeSource {
                 medium: Some("Memory".to_owned()),
                 size_limit: Some(Quantity(RUN_SIZE.to_owned())),

@@ -1,9 +1,9 @@
-//! The scratch pod: a temporary pod with a sidecar and a store that is not a node of the ring. It
-//! verifies backups, and derives point-in-time backups by replaying the archive.
+//! Builds the scratch pod, a temporary pod with a sidecar and a store. It is not a node of the
+//! ring. It verifies backups, and creates point-in-time backups by replaying archived writes.
 //!
-//! The ring's Services and disruption budgets do not select this pod. Other Services and budgets
-//! may select it by `spec.pod.labels`, so it never becomes Ready. Kubernetes deletes it together
-//! with its `DynomiteBackup`.
+//! The ring's Services and `PodDisruptionBudget`s do not select this pod. But the user's own Services
+//! and budgets may select it by `spec.pod.labels`, so the pod is built never to become Ready.
+//! Kubernetes deletes it together with its `DynomiteBackup`.
 
 use dynomite_api::annotations::{
     APP_SCRATCH, FIELD_MANAGER, LABEL_COMPONENT, LABEL_INSTANCE, LABEL_MANAGED_BY, LABEL_NAME,
@@ -30,15 +30,15 @@ use crate::spec::{CLAIM, Cluster};
 /// The pod's `activeDeadlineSeconds`. It matters only if the operator is not running to delete the
 /// pod.
 const POD_TIMEOUT_SECONDS: i64 = 24 * 3600;
-/// The `activeDeadlineSeconds` for deriving a point-in-time backup, which may replay many days of
-/// writes.
+/// The `activeDeadlineSeconds` of a pod that creates a point-in-time backup. It is longer, because
+/// the pod may have to replay many days of writes.
 const REPLAY_POD_TIMEOUT_SECONDS: i64 = 7 * POD_TIMEOUT_SECONDS;
-/// The grace period in seconds. The pod has no data to keep.
+/// The pod's termination grace period in seconds. It is short, because the pod has no data to keep.
 const TERMINATION_GRACE_PERIOD_SECONDS: i64 = 5;
 /// Extra bytes on the volume, in addition to the downloaded backup object.
 const SPARE: u64 = 128 << 20;
-/// Annotations that keep autoscalers from evicting the pod. An evicted pod would start again, and a
-/// replay can take hours.
+/// Annotations that keep autoscalers from evicting the pod. After an eviction the work would start
+/// from the beginning, and replaying archived writes can take hours.
 const UNDISTURBED: [(&str, &str); 2] = [
     ("karpenter.sh/do-not-disrupt", "true"),
     ("cluster-autoscaler.kubernetes.io/safe-to-evict", "false"),
@@ -46,7 +46,8 @@ const UNDISTURBED: [(&str, &str); 2] = [
 
 const DISK: &str = "ephemeral-storage";
 
-/// The scratch pod. `bytes` is the unpacked size of the largest object that it loads.
+/// Builds the scratch pod for `backup`. `bytes` is the unpacked size of the largest backup file
+/// that the pod loads.
 pub(crate) fn scratch(
     cluster: &Cluster,
     images: &Images,
@@ -97,7 +98,8 @@ pub(crate) fn scratch(
 }
 
 /// Whether the ring's pods have a required anti-affinity that uses this label. The scratch pod must
-/// not have such a label, because every machine may run a pod of the ring.
+/// not have such a label. Otherwise it could not be scheduled if every Kubernetes node runs a pod
+/// of the ring.
 fn repels(cluster: &Cluster, key: &str) -> bool {
     let affinity = cluster.spec.pod.affinity.as_ref();
     let terms = affinity.and_then(|all| {
@@ -145,7 +147,8 @@ fn spec(cluster: &Cluster, images: &Images, modules: &[ModuleFile], bytes: u64) 
 /// The scheduling rules and the service account of a helper pod, which is not a node of the ring.
 pub(super) fn placement(cluster: &Cluster) -> PodSpec {
     let wanted = &cluster.spec.pod;
-    // The pod may run wherever the ring's nodes may run, in any zone.
+    // Use the last rack's node selector and tolerations, but not its zone, because this pod may run
+    // in any zone.
     let declared = cluster.racks.last();
     let declared = declared.and_then(|rack| cluster.rack_spec(&rack.name));
     let node_selector = declared.map(|rack| rack.node_selector.clone());
@@ -164,7 +167,7 @@ pub(super) fn placement(cluster: &Cluster) -> PodSpec {
     }
 }
 
-/// A data volume on the machine's disk, which holds one object at a time.
+/// A data volume on the Kubernetes node's disk, large enough for one backup file at a time.
 fn empty_dir(bytes: u64) -> Volume {
     Volume {
         name: CLAIM.to_owned(),
@@ -198,7 +201,8 @@ fn request_disk(store: &mut Container, bytes: u64) {
         .insert(DISK.to_owned(), wanted);
 }
 
-/// The data volume for `backup.scratchVolume`. Kubernetes deletes its claim with the pod.
+/// The pod's data volume, if `backup.scratchVolume` asks for a volume claim. Kubernetes deletes the
+/// claim together with the pod.
 fn claim(cluster: &Cluster, bytes: u64) -> Option<Volume> {
     let wanted = cluster.spec.backup.as_ref()?.scratch_volume.as_ref()?;
     // Add 10 % for the file system's overhead.
@@ -233,7 +237,8 @@ fn claim(cluster: &Cluster, bytes: u64) -> Option<Volume> {
 /// A sidecar that only loads backups. It has no health probes.
 fn sidecar(cluster: &Cluster, images: &Images) -> Container {
     let mut usual = pod::sidecar(cluster, images);
-    // In a ring's pod, the sidecar's launcher sets these variables.
+    // Set the memory allocator's variables here. In a ring's pod the sidecar's parent process (the
+    // launcher) sets them, but this pod starts the sidecar directly.
     let allocator = env::ALLOCATOR.map(|(name, value)| EnvVar {
         name: name.to_owned(),
         value: Some(value.to_owned()),
@@ -243,8 +248,8 @@ fn sidecar(cluster: &Cluster, images: &Images) -> Container {
     Container {
         command: Some(words(&["dynomite-sidecar", "verify"])),
         ports: None,
-        // The sidecar starts listening only after it has written the files that the store's
-        // container needs.
+        // Hold back the store's container until the sidecar listens on its port, because by then
+        // the sidecar has written the files that the store needs.
         startup_probe: Some(Probe {
             tcp_socket: Some(TCPSocketAction {
                 port: IntOrString::Int(i32::from(PORT_SECURE)),
@@ -306,7 +311,8 @@ mod tests {
             assert_eq!(security.allow_privilege_escalation, Some(false));
             assert_eq!(security.read_only_root_filesystem, Some(true));
         }
-        // The store's container sees no key, and the pod has no API token.
+        // The store's container mounts no Secret with keys, and the pod has no token for the
+        // Kubernetes API.
         let mounts = spec.containers[0].volume_mounts.iter().flatten();
         let mut paths: Vec<&str> = mounts.map(|mount| mount.mount_path.as_str()).collect();
         paths.sort_unstable();

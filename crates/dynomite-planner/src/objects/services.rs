@@ -1,5 +1,6 @@
-//! The ring's Services: one for clients with all ready nodes, one for each rack with its ready
-//! nodes, and Services with all nodes for peers and for other datacenters.
+//! Builds the ring's Services. Clients use one Service with all ready nodes, or one for each rack
+//! with that rack's ready nodes. Peers and other datacenters use Services that include unready
+//! nodes too.
 
 use dynomite_api::annotations::LABEL_RACK;
 use dynomite_api::contract::{PORT_CLIENT, PORT_PEER, PORT_PLAIN, PORT_SECURE, env};
@@ -42,7 +43,8 @@ pub(super) fn everyone(cluster: &Cluster) -> Service {
         ..for_clients(cluster, None)
     };
     let mut metadata = owned(cluster, cluster.client_service(), None);
-    // The operator finds its objects by its own labels, so they override the labels from the spec.
+    // Let the operator's labels override the labels from the spec, because the operator finds its
+    // objects by them.
     let mut labels = declared.labels;
     labels.remove(LABEL_RACK);
     labels.extend(metadata.labels.take().unwrap_or_default());
@@ -113,7 +115,8 @@ fn peers(cluster: &Cluster) -> Service {
 }
 
 /// The Service `<cluster>-gateway`, for other datacenters. It includes unready nodes, because a
-/// following node becomes ready only after contact with those datacenters.
+/// node that replicates another datacenter becomes ready only after it has had contact with that
+/// datacenter.
 fn gateway(cluster: &Cluster) -> Service {
     let declared = cluster.spec.gateway.clone().unwrap_or_default();
     let ranges = declared.load_balancer_source_ranges;
@@ -147,8 +150,9 @@ fn client_ports(cluster: &Cluster) -> Vec<ServicePort> {
     ]
 }
 
-/// The target port is a number and not a name, because the sidecar is an init container. AWS's load
-/// balancer controller resolves the named ports of init containers only since version 2.13.4.
+/// Builds a port of a Service. The target port is a number and not a name, because some ports
+/// belong to the sidecar, which is an init container. AWS's load balancer controller resolves the
+/// named ports of init containers only since version 2.13.4.
 fn port(name: &str, number: u16) -> ServicePort {
     ServicePort {
         name: Some(name.to_owned()),

@@ -1,4 +1,5 @@
-//! A rack's StatefulSet. The operator decides when a pod is deleted, and Kubernetes recreates it.
+//! Builds a rack's StatefulSet. Its update strategy is `OnDelete`, so the operator decides when a
+//! pod is deleted, and Kubernetes recreates the pod.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +27,8 @@ use crate::ring::rescale::Groups;
 use crate::ring::tokens::Tokens;
 use crate::spec::{CLAIM, Cluster, DeclaredRack};
 
-/// How many old revisions are kept: enough to see the template from before a roll.
+/// How many old revisions a `StatefulSet` keeps: enough to see the template from before a rolling
+/// restart.
 const REVISIONS: i32 = 3;
 
 /// The `StatefulSet` of a rack.
@@ -46,7 +48,7 @@ pub(crate) fn stateful_set(
     let existing = observed.stateful_sets.get(&name);
     let try_again = try_again(observed, &name, now);
     let mut metadata = owned(cluster, name, Some(&rack.name));
-    // A struct of strings always serialises.
+    // Ignoring the error is safe, because a struct of strings always serialises.
     let text = serde_json::to_string(&template.images).unwrap_or_default();
     let mut annotations = super::pairs([
         (ANNOTATION_IMAGES, &text),
@@ -89,7 +91,8 @@ pub(crate) fn stateful_set(
     seal(set)
 }
 
-/// A rack's pod template, with its origin and its images.
+/// A rack's pod template, together with its images and the digests of the inputs from which it was
+/// built.
 pub(crate) struct Template {
     pods: PodTemplateSpec,
     origin: TemplateOrigin,
@@ -100,8 +103,8 @@ pub(crate) struct Template {
 }
 
 impl Template {
-    /// Builds the template of a rack. Call this only once per pass, because computing its digests
-    /// takes most of a pass's CPU time.
+    /// Builds the pod template of a rack. Call this only once per reconcile, because computing its
+    /// digests takes most of a reconcile's CPU time.
     pub(crate) fn of(
         cluster: &Cluster,
         observed: &Observed,
@@ -122,8 +125,8 @@ impl Template {
         }
     }
 
-    /// The rack's current sidecar image, if the rack still has the images or the template of an
-    /// older release.
+    /// If the rack still has the images or the pod template of an older release, and so waits for
+    /// an administrator to approve the upgrade, returns its current sidecar image.
     pub(crate) fn upgrade_awaits(&self, cluster: &Cluster) -> Option<String> {
         let fresh = Images::of_installation(cluster);
         let engine = cluster.spec.dynomite.image.is_none() && self.images.engine != fresh.engine;
@@ -291,9 +294,9 @@ mod tests {
         assert_eq!(identity["tokenFile"], "/etc/dynomite/identity/minio");
     }
 
-    /// If the template changes, every ring asks for approval to restart its nodes after the
-    /// operator is upgraded. To accept a change, run this test with `UPDATE_GOLDEN=1`, and mention
-    /// the change in the release notes.
+    /// Tests the pod template against a golden file, because after any change of the template every
+    /// ring asks for approval to restart its nodes. To accept a change, run this test with
+    /// `UPDATE_GOLDEN=1`, and mention the change in the release notes.
     #[test]
     fn the_template_is_what_it_was() {
         let path = concat!(
@@ -305,7 +308,8 @@ mod tests {
         let mut seen = rendered(&FakeCluster::new(resource));
         let annotations = &mut seen["metadata"]["annotations"];
         annotations["dynomite.io/applied-hash"] = Value::Null;
-        // Leave out `program`, the digest of the templates for other specs than this one.
+        // Leave out `program`, because that digest covers the templates of a fixed reference spec,
+        // and not of the spec in this test.
         let origin = annotations[ANNOTATION_TEMPLATE].as_str();
         let mut origin: Value = serde_json::from_str(origin.expect("text")).expect("JSON");
         origin.as_object_mut().expect("a map").remove("program");

@@ -23,18 +23,20 @@ use crate::observed::{Observed, owned_by};
 use crate::spec::pod_names::{BACKUPS, IDENTITY};
 use crate::spec::{Cluster, DeclaredRack, Defaults, PodExtension, settings};
 
-/// Digests of a template and of its inputs.
+/// Digests of a pod template and of its inputs. They are stored on the `StatefulSet`, so that the
+/// operator can later tell why the template has changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TemplateOrigin {
     inputs: String,
     template: String,
-    /// A digest of the templates that this release builds from [`REFERENCE`]. The first release did
-    /// not record it.
+    /// Identifies the operator code that built the template. It is a digest of the templates that
+    /// this code builds from the fixed spec [`REFERENCE`]. The first release did not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     program: Option<String>,
 }
 
-/// A reference ring that sets every field of the spec that affects pods.
+/// A fixed `DynomiteCluster` that sets every field of the spec that affects pods. Its pod templates
+/// change only when the operator's code changes.
 const REFERENCE: &str = include_str!("reference.json");
 
 /// A digest that changes whenever a change to the operator's code changes the pod templates.
@@ -43,9 +45,9 @@ fn program() -> &'static str {
     &PROGRAM
 }
 
-/// The templates of [`REFERENCE`] and of its variants. The variants must use every default too.
-/// Otherwise a release that changes a default would look like a change of the spec, and would
-/// restart all pods.
+/// The pod templates of [`REFERENCE`] and of its variants. Every default value must be used by some
+/// variant. Otherwise a release that changes a default would look like a change of the spec, and
+/// would restart all pods.
 fn reference_templates() -> Option<[PodTemplateSpec; 3]> {
     let image = "reference".to_owned();
     let defaults = Defaults {
@@ -110,7 +112,8 @@ impl TemplateOrigin {
             node_selector: declared.map(|rack| &rack.node_selector),
             tolerations: declared.map(|rack| &rack.tolerations),
             pod: &spec.pod,
-            // The first release had no such flags.
+            // Digest these flags as `false`, because the first release had no such flags and its
+            // digest must stay the same.
             images: &Images {
                 patient_probes: false,
                 repels_replicas_only: false,
@@ -134,7 +137,7 @@ impl TemplateOrigin {
     }
 
     pub(crate) fn text(&self) -> String {
-        // A struct of strings always serialises.
+        // Ignoring the error is safe, because a struct of strings always serialises.
         serde_json::to_string(self).unwrap_or_default()
     }
 
@@ -178,7 +181,8 @@ pub(crate) fn held(
     upgraded.then(|| (present.clone(), origin))
 }
 
-/// The service account and the volumes for backups. The recorded inputs do not cover them.
+/// The parts of a pod template that serve backups: the service account and some volumes. They are
+/// compared separately, because the digest of the template's inputs does not cover them.
 fn for_backups(template: &PodTemplateSpec) -> (Option<&str>, Vec<&Volume>) {
     let spec = template.spec.as_ref();
     let account = spec.and_then(|spec| spec.service_account_name.as_deref());

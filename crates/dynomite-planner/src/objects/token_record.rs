@@ -1,4 +1,5 @@
-//! The token record: a ConfigMap that outlives its cluster, so that a recreated cluster finds its tokens.
+//! Builds the token record, the ConfigMap that stores a ring's tokens. It outlives its
+//! `DynomiteCluster`, so that a recreated cluster finds its tokens.
 
 use dynomite_api::annotations::{ANNOTATION_FIRST_GROUP, ANNOTATION_SERVED_SINCE};
 use jiff::Timestamp;
@@ -56,7 +57,7 @@ fn build(
         Some(record) => serde_json::to_string_pretty(record),
         None => serde_json::to_string_pretty(&ring.tokens.record),
     };
-    // Strings and numbers always serialise.
+    // Ignoring the error is safe, because strings and numbers always serialise.
     let text = text.unwrap_or_default();
     let placement = hash_tag::record_text(cluster, tag);
     let mut data = pairs([(RECORD_KEY, &text), (PLACEMENT_KEY, &placement)]);
@@ -93,8 +94,9 @@ fn build(
         ..ConfigMap::default()
     };
     let mut map = seal(map);
-    // Make the write conditional on the resource version. A ring that has served may have begun a
-    // rescale, and a write from a stale view must not undo that.
+    // Make the write conditional on the resource version. Once a ring has served, this ConfigMap
+    // may hold the progress of a rescale, and a write that is based on a stale copy must not undo
+    // that.
     let seen = observed
         .token_record(cluster)
         .filter(|_| ring.served_since.is_some() || rescaled.is_some());

@@ -1,4 +1,5 @@
-//! The pod that a `StatefulSet` would create for a node, for a dry run.
+//! Builds the pod that a `StatefulSet` would create for a node, so that the operator can submit it
+//! as a dry run.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{
@@ -17,13 +18,13 @@ pub(super) const LABEL_POD: &str = "statefulset.kubernetes.io/pod-name";
 /// The pod that would replace a node's pod. It has a different name, because the current pod still
 /// has the node's name.
 ///
-/// If `fresh` is set, the pod gets an `emptyDir` instead of its claim, so the location of the
-/// current volume does not restrict it.
+/// If `fresh` is set, the pod gets an `emptyDir` instead of its volume claim, so that the location
+/// of the current volume does not restrict where the pod may run.
 pub(crate) fn successor(set: &StatefulSet, node: &Node<'_>, fresh: bool) -> Option<Pod> {
     trial_pod(set, &node.name, node.ordinal, fresh)
 }
 
-/// The pod of an ordinal that the rack does not have yet.
+/// The pod that a rack would get for a new ordinal when it grows.
 pub(crate) fn additional_pod(set: &StatefulSet, ordinal: usize) -> Option<Pod> {
     trial_pod(
         set,
@@ -42,8 +43,8 @@ fn trial_pod(set: &StatefulSet, node: &str, ordinal: usize, fresh: bool) -> Opti
     let labels = metadata.labels.get_or_insert_default();
     labels.insert(LABEL_POD.to_owned(), node.to_owned());
     labels.insert(LABEL_ORDINAL.to_owned(), ordinal.to_string());
-    // Admission policies may check a pod's owner. `blockOwnerDeletion` is left out, because it
-    // would need another permission.
+    // Set the real owner, because admission policies may check it. Leave out `blockOwnerDeletion`,
+    // because the operator would need another RBAC permission for it.
     metadata.owner_references = Some(vec![OwnerReference {
         api_version: "apps/v1".to_owned(),
         kind: "StatefulSet".to_owned(),

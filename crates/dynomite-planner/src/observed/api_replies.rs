@@ -1,4 +1,5 @@
-//! The API server's replies to earlier actions. If a reply is lost, the action is tried once more.
+//! Remembers how the API server replied to the operator's earlier actions. If a remembered reply is
+//! lost, the operator tries the action once more.
 //!
 //! ```text
 //! a pod is to be replaced --Action::TrySuccessor--> a dry run, capacity check -----> Replies::trials
@@ -22,16 +23,19 @@ pub const CONTEST_LOST: u32 = 3;
 pub struct LatestReplies {
     /// The latest dry run of each node's replacement pod; `None` in simulations without dry runs.
     pub trials: Option<BTreeMap<String, Trial>>,
-    /// The latest dry run of the new pods of a growing ring.
+    /// The latest dry run of the pods that a rescale would add to the ring.
     pub growth: Option<GrowthTrial>,
     /// Evictions that a disruption budget has refused, by pod.
     pub evictions: BTreeMap<String, EvictionRefused>,
-    /// How often another party has reverted a field that the operator wrote. The keys are the
-    /// object, as [`Action::target`](crate::Action::target) names it, and the field.
+    /// How often another party, such as another controller, has reverted a field that the operator
+    /// wrote. The outer key is the object, as [`Action::target`](crate::Action::target) names it.
+    /// The inner key is the field.
     pub contested: BTreeMap<String, BTreeMap<String, Contest>>,
-    /// Name of the last scratch pod that the API server refused, and why.
+    /// The name of the last temporary helper pod (scratch pod) that the API server refused to
+    /// create, and the reason.
     pub refused_pod: Option<(String, String)>,
-    /// Digests of recent Events, for Events that are written only once.
+    /// Digests of recently written Events, so that the operator does not repeat an Event that must
+    /// appear only once.
     pub written_events: BTreeSet<String>,
 }
 
@@ -68,7 +72,8 @@ pub enum TrialVerdict {
         /// The fix, such as the field to change.
         remedy: String,
     },
-    /// The dry run is not allowed, and why.
+    /// The operator could not do the dry run, for example because it has no permission. Holds the
+    /// reason.
     NotPossible(String),
 }
 
@@ -79,7 +84,8 @@ pub struct EvictionRefused {
     pub why: String,
 }
 
-/// A field of one of the operator's objects that another party also writes.
+/// A conflict over one field of an object that the operator manages, which another party keeps
+/// reverting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Contest {
     /// How often the other party has reverted the field.
@@ -87,19 +93,20 @@ pub struct Contest {
     pub at: Timestamp,
 }
 
-/// Names of containers and their resources, in the order of the pod: the API
-/// server refuses a patch that seems to reorder containers.
+/// The name and the resources of each container. They are in the same order as in the pod, because
+/// the API server refuses a patch that seems to reorder containers.
 pub type ByContainer = Vec<(String, ResourceRequirements)>;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Resources {
-    /// The init containers, native sidecars among them.
+    /// The resources of the init containers, including native sidecars.
     pub init: ByContainer,
     pub main: ByContainer,
 }
 
 impl Resources {
-    /// A digest, which ties a refusal to these resources.
+    /// A digest of these resources. It is stored with a refused resize, to recognise the same
+    /// request later.
     pub fn digest(&self) -> String {
         digest(self)
     }

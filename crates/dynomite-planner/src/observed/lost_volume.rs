@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 
 use super::{KubernetesNode, Observed, pod_status};
 
-/// How the volume of a claim was lost, if it was.
+/// If the volume of a claim is permanently lost, returns a phrase that says how.
 pub(crate) fn volume_loss(observed: &Observed, claim: &PersistentVolumeClaim) -> Option<String> {
     if claim.metadata.deletion_timestamp.is_some() {
         return None;

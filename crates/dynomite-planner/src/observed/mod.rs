@@ -1,4 +1,5 @@
-//! The observed state of a cluster: objects by name, and facts that may be unknown.
+//! Defines what the operator has observed of a cluster: Kubernetes objects by name, and facts that
+//! may be unknown.
 
 mod api_replies;
 pub(crate) mod lost_volume;
@@ -30,8 +31,8 @@ pub use ownership::is_ours;
 pub(crate) use ownership::{controller_uid, is_of_predecessor, name_taken, owned_by};
 pub use sources::{AccessSources, CertificateFacts, SourceObject};
 
-/// A fact that may be unreadable. Unknown is neither absent nor zero: callers must assume the
-/// unsafe case.
+/// A fact that the operator may have failed to read. Callers must not treat an unknown fact as
+/// absent or zero, but must assume the worst case.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Seen<T> {
     Known(T),
@@ -61,7 +62,7 @@ pub type Claims = BTreeMap<String, PersistentVolumeClaim>;
 pub struct Observed {
     pub stateful_sets: BTreeMap<String, StatefulSet>,
     pub services: BTreeMap<String, Service>,
-    /// `ConfigMap`s, among them the token record.
+    /// The `ConfigMap`s, including the one that stores the ring's tokens.
     pub config_maps: BTreeMap<String, ConfigMap>,
     pub pod_disruption_budgets: BTreeMap<String, PodDisruptionBudget>,
     /// Volume claims, including those of removed racks and of a deleted cluster of the same name.
@@ -81,7 +82,7 @@ pub struct Observed {
     pub node_secret: Seen<Option<SecretFacts>>,
     /// The Secret `<cluster>-admin-tls`.
     pub admin_secret: Seen<Option<SecretFacts>>,
-    /// Metadata of these Secrets by name, for their owners.
+    /// The metadata of the three Secrets above, by name. It shows who owns each Secret.
     pub secrets: BTreeMap<String, ObjectMeta>,
     /// The objects that hold passwords, users and certificates; `None` in tests and simulations
     /// without them.
@@ -90,40 +91,43 @@ pub struct Observed {
     pub kubernetes_nodes: Seen<BTreeMap<String, KubernetesNode>>,
     /// The sidecars' reports by pod name. A pod without an entry counts as unknown.
     pub reports: BTreeMap<String, Seen<NodeReport>>,
-    /// The placement of volumes by claim name. Read only for pods that cannot be scheduled.
+    /// Where each volume can be mounted, by claim name. The operator reads this only for pods that
+    /// cannot be scheduled.
     pub volumes: BTreeMap<String, Seen<VolumeFacts>>,
-    /// The newest warning Event of each stuck object, whose status does not show the cause. The key
-    /// is the name of a `StatefulSet`, or the UID of a pod or a claim.
+    /// The newest warning Event of each object that is stuck for a cause that its status does not
+    /// show. The key is the name of a `StatefulSet`, or the UID of a pod or a claim.
     pub warnings: BTreeMap<String, String>,
-    /// By pod name: why a node has rejected several desired documents in a row.
+    /// For each pod whose sidecar has rejected its desired state several times in a row, the
+    /// reason.
     pub documents_refused: BTreeMap<String, String>,
-    /// By pod name: resizes that the API server refused. If an entry is lost, the resize is tried
-    /// once more.
+    /// For each pod, the in-place resize that the API server has refused, if any. If an entry is
+    /// lost, the operator tries the resize once more.
     pub resizes_refused: BTreeMap<String, ResizeRefused>,
     /// The restores of the cluster, by name.
     pub restores: BTreeMap<String, DynomiteRestore>,
     /// The backups of the cluster, by name.
     pub backups: BTreeMap<String, DynomiteBackup>,
-    /// The key prefixes of the backups that any ring is currently restoring. Gathered only for
-    /// rings with a retention policy or an archive.
+    /// The object storage prefixes of the backups that any ring is currently restoring. The
+    /// operator gathers them only for rings that have a retention policy or archive their writes.
     pub being_restored: Seen<BTreeSet<String>>,
-    /// By backup store: the ID of its credentials. Read only while a backup, a restore or the
-    /// archive needs them.
+    /// For each backup store, the ID of its credentials. The operator reads them only while a
+    /// backup, a restore or the archiving of writes needs them.
     pub store_credentials: BTreeMap<String, Seen<String>>,
     /// The ids of all encryption keys in the Secret of `spec.backup.encryption`. Read together with
     /// the credentials.
     pub encryption_keys: BTreeSet<String>,
-    /// The object storage tasks that the last plan requested, by ID. A task that is missing here
-    /// starts again.
+    /// The state of each object storage task that the last reconcile requested, by ID. If a task is
+    /// missing here, the operator starts it again.
     pub bucket_tasks: BTreeMap<String, TaskState>,
-    /// By remote datacenter: the result of its `describe` request. No entry means not requested
-    /// yet.
+    /// For each remote datacenter, the result of asking it to list its nodes (a `describe`
+    /// request). A datacenter without an entry has not been asked yet.
     pub described: BTreeMap<String, Described>,
     pub replies: LatestReplies,
 }
 
 impl Observed {
-    /// The `ConfigMap` that has the token record's name, even if it belongs to another owner.
+    /// The `ConfigMap` that stores the ring's tokens. It is found by name, and is returned even if
+    /// it belongs to another owner.
     pub(crate) fn token_record(&self, cluster: &Cluster) -> Option<&ConfigMap> {
         self.config_maps.get(&cluster.token_record())
     }
@@ -145,7 +149,8 @@ pub struct Scratch {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResizeRefused {
     pub pod_uid: String,
-    /// [`Resources::digest`](crate::Resources::digest) of what was refused.
+    /// The [`Resources::digest`](crate::Resources::digest) of the resources that the API server
+    /// refused.
     pub resources: String,
     pub why: String,
 }
@@ -240,7 +245,7 @@ pub struct VolumeFacts {
     pub hosts: Vec<(String, String)>,
 }
 
-/// The result of the `describe` requests to a remote datacenter.
+/// The result of asking a remote datacenter to list its nodes (`describe` requests).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Described {
     /// The datacenter's nodes according to the last successful response, if any.
@@ -255,8 +260,8 @@ pub struct TaskState {
     /// The result of the last attempt.
     pub(crate) result: Option<Result<TaskOutput, TaskError>>,
     pub(crate) ended_at: Timestamp,
-    /// The number of consecutive failed attempts. Each retry goes through the next node, which may
-    /// have newer credentials.
+    /// The number of consecutive failed attempts. It also selects the node for the next attempt,
+    /// because another node may have newer credentials.
     pub(crate) failures: usize,
     pub(crate) failing_since: Option<Timestamp>,
 }

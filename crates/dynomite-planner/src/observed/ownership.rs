@@ -13,13 +13,14 @@ pub fn is_ours(cluster: &Cluster, kind: ObjectKind, metadata: &ObjectMeta) -> bo
     obstacle(cluster, kind, metadata).is_none()
 }
 
-/// The ring in an object's instance label, if that is another ring.
+/// The name of the ring to which an object's instance label assigns it, if that is not this ring.
 pub fn other_ring<'a>(cluster: &Cluster, metadata: &'a ObjectMeta) -> Option<&'a str> {
     let ring = metadata.labels.as_ref()?.get(LABEL_INSTANCE)?;
     (*ring != cluster.id.name).then_some(ring.as_str())
 }
 
-/// Why an object that has one of our names must not be touched; `None` when it is ours.
+/// Why the operator must not touch an existing object whose name it would use for this cluster.
+/// `None` if the object belongs to this cluster.
 pub(crate) fn obstacle(cluster: &Cluster, kind: ObjectKind, metadata: &ObjectMeta) -> Option<Wait> {
     let name = metadata.name.clone().unwrap_or_default();
     let owners = metadata.owner_references.as_deref().unwrap_or_default();
@@ -45,15 +46,16 @@ fn is_predecessor(cluster: &Cluster, owner: &OwnerReference) -> bool {
     owner.kind == "DynomiteCluster" && owner.name == cluster.id.name
 }
 
-/// Whether an object without a controller carries our labels: its owner was
-/// removed by hand, or it never had one.
+/// Whether an object without a controller carries this cluster's labels. Such an object counts as
+/// ours: either somebody removed its owner reference, or it never had one.
 fn is_labelled(cluster: &Cluster, metadata: &ObjectMeta) -> bool {
     let label = |key: &str| metadata.labels.as_ref().and_then(|l| l.get(key));
     label(LABEL_INSTANCE) == Some(&cluster.id.name)
         && label(LABEL_MANAGED_BY).is_some_and(|by| by == FIELD_MANAGER)
 }
 
-/// A wait if a foreign ConfigMap has the name of the token record.
+/// The reason to wait, if another owner's ConfigMap has the name of the ConfigMap that stores this
+/// ring's tokens.
 pub(crate) fn foreign_record(cluster: &Cluster, observed: &Observed) -> Option<Wait> {
     let seen = observed.token_record(cluster)?;
     obstacle(cluster, ObjectKind::ConfigMap, &seen.metadata)
@@ -66,8 +68,8 @@ pub(crate) fn is_of_predecessor(cluster: &Cluster, metadata: &ObjectMeta) -> boo
     matches!(obstacle, Some(Wait::PreviousOwner { .. }))
 }
 
-/// The notice that explains why the operator does not write an object that belongs to another
-/// owner.
+/// The status message which explains that the operator does not write an object because the object
+/// belongs to another owner.
 pub(crate) fn name_taken(
     cluster: &Cluster,
     name: &SourceName,

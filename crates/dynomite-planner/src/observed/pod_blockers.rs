@@ -1,5 +1,5 @@
-//! External causes that keep a pod from running, how to fix them, and when the creation of missing
-//! pods is retried.
+//! Finds the external causes that keep a pod from running, and says how to fix them. Also decides
+//! when a `StatefulSet` should retry creating its missing pods.
 
 use dynomite_api::annotations::ANNOTATION_TRY_AGAIN;
 use jiff::{SignedDuration, Timestamp};
@@ -43,8 +43,8 @@ pub fn of_pod(
     unschedulable(rack, pod, claim, observed).or_else(|| container(pod))
 }
 
-/// The warning Event about a pod that does not start, or about its claim. An Event may be outdated,
-/// so it is used only in messages and never for decisions.
+/// Why a pod does not start, according to a warning Event about the pod or its volume claim. An
+/// Event may be outdated, so the result is used only in messages and never for decisions.
 pub(crate) fn of_events(
     pod: &Pod,
     claim: Option<&PersistentVolumeClaim>,
@@ -199,9 +199,10 @@ fn container_blocker(container: &ContainerStatus, reason: &str, said: &str) -> O
     Some(found)
 }
 
-/// The value of the annotation that makes a `StatefulSet` retry creating its pods: the time of the
-/// last touch. The controller doubles its backoff after each failure, up to 15 minutes, but retries
-/// at once when the object changes. So the pods appear soon after a quota is raised, for example.
+/// The value of an annotation that makes a `StatefulSet` retry creating its pods. The value is a
+/// time, which is updated regularly while pods are missing. The `StatefulSet` controller backs off
+/// for up to 15 minutes after failures, but retries at once when the object changes. So the pods
+/// appear soon after a quota is raised, for example.
 pub(crate) fn try_again(observed: &Observed, name: &str, now: Timestamp) -> Option<String> {
     let existing = observed.stateful_sets.get(name)?;
     let last = existing.annotations().get(ANNOTATION_TRY_AGAIN);

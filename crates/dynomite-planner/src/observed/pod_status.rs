@@ -29,7 +29,7 @@ pub fn has_ended(pod: &Pod) -> bool {
     matches!(phase, Some("Succeeded" | "Failed"))
 }
 
-/// The modules that a pod's store loads.
+/// The Redis modules that a pod's store loads.
 pub(crate) fn module_files(pod: &PodSpec) -> impl Iterator<Item = ModuleFile> {
     let commands = pod
         .containers
@@ -46,7 +46,7 @@ pub fn host(pod: &Pod) -> Option<&String> {
     pod.spec.as_ref()?.node_name.as_ref()
 }
 
-/// Whether the pod has a Kubernetes node, which has yet to set up its volumes or its network.
+/// Whether the pod is scheduled, but its kubelet has yet to set up its volumes or its network.
 pub fn awaits_setup(pod: &Pod) -> bool {
     let sandbox = condition(pod, "PodReadyToStartContainers");
     let is_pending = !may_run(pod) || sandbox.is_some_and(|it| it.status == "False");

@@ -1,5 +1,5 @@
-//! The objects that hold a ring's passwords, users and certificates. The operator reads them by
-//! name and does not watch them.
+//! Describes the Kubernetes objects that hold a ring's passwords, users and certificates. The
+//! operator reads these objects by name and does not watch them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,14 +12,14 @@ use super::ownership::is_ours;
 use super::{Observed, Seen};
 use crate::spec::{Cluster, ObjectKind, SourceName};
 
-/// The maximum size of one field, in bytes. All fields together must fit into a Secret and into a
-/// desired document.
+/// The maximum size of one value, such as a password or a certificate, in bytes. All values
+/// together must fit into a Secret, and into the configuration that the operator sends to a node.
 const MAX_FIELD: usize = 64 * 1024;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SourceObject {
-    /// The object's metadata, without other parties' annotations, because `kubectl apply` copies a
-    /// Secret's content into an annotation.
+    /// The object's metadata. Annotations that the operator did not set are left out, because
+    /// `kubectl apply` copies a Secret's content into an annotation.
     pub metadata: ObjectMeta,
     /// The entries of a Secret or a `ConfigMap` that are text.
     pub entries: BTreeMap<String, Hidden>,
@@ -43,12 +43,14 @@ pub struct CertificateFacts {
     pub ca_digest: String,
 }
 
-/// The objects that [`Cluster::access_sources`] names.
+/// The objects with passwords, users and certificates that the operator has read.
+/// [`Cluster::access_sources`] lists their names.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AccessSources {
-    /// By name; `Known(None)` for an object that does not exist.
+    /// The objects by name. An object that does not exist is `Known(None)`.
     pub objects: BTreeMap<SourceName, Seen<Option<SourceObject>>>,
-    /// Random letters and digits, new in each pass, for a generated password or a salt.
+    /// Two strings of random letters and digits, for generating a password or a salt. They are new
+    /// in each reconcile.
     pub random: [Hidden; 2],
     pub operator_namespace: String,
 }
@@ -92,7 +94,7 @@ impl SourceObject {
         self.certificate.as_ref()?.as_ref().ok()
     }
 
-    /// Whether the operator may write it.
+    /// Whether this object belongs to the cluster, so that the operator may write it.
     pub(crate) fn is_ours(&self, cluster: &Cluster) -> bool {
         is_ours(cluster, ObjectKind::Secret, &self.metadata)
     }
@@ -102,7 +104,8 @@ pub(crate) fn link_entry<'a>(copy: &'a SourceObject, key: &str) -> &'a str {
     copy.entries.get(key).map_or("", |text| text.reveal())
 }
 
-/// The hash tag in the first link Secret that exists; empty if that ring has no tag.
+/// The hash tag setting of a linked ring in another datacenter, read from the first existing Secret
+/// that describes such a link. It is empty if that ring uses no hash tag.
 pub(crate) fn offered_hash_tag<'a>(cluster: &Cluster, observed: &'a Observed) -> Option<&'a str> {
     let sources = observed.access.as_ref()?;
     cluster.link_sources().find_map(|(datacenter, name)| {

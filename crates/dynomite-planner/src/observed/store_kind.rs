@@ -1,8 +1,9 @@
 //! Checks a ring's kind of store (`spec.store.kind`): the sidecars must support it, and it can
 //! never change.
 //!
-//! The CRD's schema makes the kind immutable. But claims, pods and the token record can outlive
-//! their `DynomiteCluster`, so they record the kind too.
+//! The CRD's schema makes the kind immutable. But volume claims, pods and the ConfigMap with the
+//! tokens can outlive their `DynomiteCluster`. So these objects record the kind too, and a
+//! recreated cluster is checked against them.
 
 use dynomite_api::annotations::{
     ANNOTATION_BACKUP, ANNOTATION_CATALOG, ANNOTATION_NO_LEADERS_IN, ANNOTATION_RESTORE,
@@ -17,8 +18,8 @@ use crate::reason;
 use crate::spec::Cluster;
 use crate::wait::{Notice, Wait};
 
-/// A message for each annotation on the cluster that needs a feature which the kind of store does
-/// not have.
+/// Returns a message for each annotation on the cluster that has no effect, because this kind of
+/// store does not support the feature.
 pub(crate) fn refused_annotations(cluster: &Cluster) -> impl Iterator<Item = String> {
     cluster.annotation_keys.iter().filter_map(|key| {
         let ability = match key.as_str() {
@@ -45,15 +46,17 @@ fn recorded(object: &impl ResourceExt) -> &str {
     annotated.map_or(StoreKind::default().name(), String::as_str)
 }
 
-/// Returns a wait if a volume or a pod of the ring has data of another kind of store.
+/// Returns a reason to stop reconciling if a volume or a pod of the ring has data of another kind
+/// of store.
 pub(crate) fn conflict(cluster: &Cluster, observed: &Observed) -> Option<Wait> {
     let record = observed.token_record(cluster);
     let claims = observed.claims.iter().filter_map(|(name, claim)| {
         let kind = if claim.annotations().contains_key(ANNOTATION_TOKEN) {
             recorded(claim)
         } else {
-            // A claim that was created from a volume snapshot may have no annotations. If it is
-            // older than the cluster, use the kind in the token record.
+            // A claim that was created from a volume snapshot may have no annotations. If the claim
+            // is older than the cluster, take its kind of store from the ConfigMap with the ring's
+            // tokens.
             let is_older = claim.creation_timestamp()?.0 < cluster.created?;
             recorded(record.filter(|_| is_older)?)
         };
@@ -71,8 +74,8 @@ pub(crate) fn conflict(cluster: &Cluster, observed: &Observed) -> Option<Wait> {
     Some(Notice::asks_person(reason::STORE_KIND_MISMATCH, message).into())
 }
 
-/// The notice for a sidecar that does not support the kind of store. That sidecar gets no desired
-/// document.
+/// The status message for a sidecar that is too old for the ring's kind of store. The operator
+/// sends that sidecar no configuration.
 pub(crate) fn old_sidecar(cluster: &Cluster, report: &NodeReport) -> Option<Notice> {
     let kind = cluster.store.kind;
     (!report.has_feature(kind.feature()?)).then(|| {

@@ -1,13 +1,14 @@
-//! Requests tasks in object storage: which node executes a task, and when a failed task is retried.
+//! Requests tasks in the object storage for backups. Decides which node executes a task, and when a
+//! failed task is retried.
 //!
 //! ```text
 //! order --> Action::RunBucketTask --> Observed::bucket_tasks --next pass--> TaskProgress
 //! ```
 //!
-//! Every pass lists the tasks that it still wants in
+//! Every reconcile lists the tasks that it still wants in
 //! [`Plan::bucket_tasks`](crate::Plan::bucket_tasks). The operator cancels and forgets all other
-//! tasks, so a changed request never gets the result of an old one. The tasks go through nodes,
-//! because only the nodes have the cloud identity.
+//! tasks, so a changed request never gets the result of an old one. Nodes execute the tasks for the
+//! operator, because only they have the cloud identity that may access the storage.
 
 use dynomite_api::contract::{BackupPlace, BucketAction, NodeReport};
 use dynomite_snapshot::layout::BackupObject;
@@ -31,9 +32,9 @@ const LASTING_FAILURE_BACKOFF: SignedDuration = SignedDuration::from_mins(1);
 pub(crate) enum TaskProgress<'a> {
     /// The first attempt has not ended.
     Running,
-    /// The last attempt has failed, and the task is retried. The duration is the time from the
-    /// first failure to the last that this operator process has seen. So after a restart, the
-    /// operator retries before it gives up.
+    /// The last attempt has failed, and the task is retried. The duration says for how long the
+    /// task has been failing. It counts only the failures that this operator process has seen, so a
+    /// restarted operator retries before it gives up.
     Failing(TaskError, SignedDuration),
     Done(&'a TaskOutput),
 }
@@ -70,7 +71,7 @@ impl<'a> Carrier<'a> {
     }
 }
 
-/// The nodes of a ring that can execute tasks in a backup store.
+/// The nodes of a ring that can access the backup store `place`, and so can execute tasks in it.
 pub(crate) fn carriers<'a>(
     cluster: &Cluster,
     ring: &'a Ring<'_>,
@@ -92,8 +93,8 @@ pub(super) fn id(place: &BackupPlace, task: &BucketTask) -> String {
     digest(&(place, format!("{task:?}")))
 }
 
-/// Requests a task and returns its progress. The result is kept for as long as every pass requests
-/// the same task.
+/// Requests an object storage task and returns its progress. The operator keeps the result for as
+/// long as every reconcile requests the same task.
 pub(crate) fn order<'a>(
     observed: &'a Observed,
     carriers: &[Carrier<'_>],

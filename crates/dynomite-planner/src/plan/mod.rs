@@ -1,4 +1,5 @@
-//! A plan: what the operator does now, and what it waits for, each with its reason.
+//! Defines the plan that one reconcile produces: what the operator does now, and what it waits for,
+//! each with its reason.
 
 pub(crate) mod bucket_tasks;
 pub(crate) mod retries;
@@ -28,11 +29,11 @@ use crate::wait::Wait;
 pub use step::event_digest;
 pub(crate) use step::{NextComparison, Pass, Round, Step, delete_seen, wait_start, warn_once};
 
-/// The operator's actions and waits for one pass.
+/// What the operator does in one reconcile, and what it waits for.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
     /// The actions, in order. They are independent: if an action fails, the others are still right,
-    /// and the next pass decides again.
+    /// and the next reconcile decides again.
     pub actions: Vec<Planned>,
     pub waits: Vec<Waiting>,
     /// When to requeue the cluster even if nothing changes.
@@ -59,8 +60,8 @@ impl Plan {
         self
     }
 
-    /// How many disruptions the plan causes. Nodes of one rack that are told to warm up again
-    /// together count once, because each token keeps its other replicas.
+    /// How many times the plan takes nodes out of service. Nodes of one rack that are told to warm
+    /// up again together count once, because each token keeps its replicas in the other racks.
     pub fn disruptions(&self) -> usize {
         let disrupting = self.actions.iter().map(|planned| &planned.action);
         let disrupting = disrupting.filter(|action| action.disrupts());
@@ -110,22 +111,23 @@ pub struct Waiting {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StepName {
-    /// The cluster is being deleted.
+    /// Shuts down a cluster that is being deleted.
     Delete,
-    /// All pods stop, or start again.
+    /// Stops all pods for hibernation (scale to zero), or starts them again.
     Hibernate,
-    /// Certificates, token record, Services, disruption budget, `StatefulSet`s.
+    /// Writes the certificates, the ConfigMap with the tokens, the Services, the
+    /// `PodDisruptionBudget`s and the `StatefulSet`s.
     Provision,
-    /// Passwords, TLS, the Secret for applications, and the network policy.
+    /// Manages passwords, TLS, the Secret for applications, and the network policy.
     Access,
     /// Sets the owners of generated credentials, and writes the Secret for applications if the ring
     /// is open (has no password or TLS). If this step fails, the ring stays `Ready`.
     Bind,
     /// Records each node's token on its volume claim.
     AssignTokens,
-    /// Sends the desired documents to the nodes.
+    /// Sends each node's sidecar its desired state.
     Configure,
-    /// Permits nodes to begin empty or to serve their own data, lets a new ring start serving, and
+    /// Permits nodes to start empty or to serve their own data, lets a new ring start serving, and
     /// tracks warm-ups.
     WarmUp,
     /// Makes nodes that have missed writes warm up again.
@@ -173,13 +175,14 @@ impl StepName {
     }
 }
 
-/// One thing to do. Names are in the cluster's namespace, and a node has the name of its pod. A
-/// `uid`, `resource_version` or `value` is the observed value, and a precondition of the action.
+/// One thing that the operator does. All names refer to the cluster's namespace, and a node has the
+/// name of its pod. A field `uid`, `resource_version` or `value` holds what the operator has
+/// observed, and the action fails if the object no longer matches it.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
-    /// Server-side apply with [`FIELD_MANAGER`](dynomite_api::annotations::FIELD_MANAGER), forced
-    /// on the operator's own objects ([`is_ours`](crate::is_ours)). An object with `metadata.uid`
-    /// must exist with that UID, and likewise with its `metadata.resourceVersion`.
+    /// Server-side apply with [`FIELD_MANAGER`](dynomite_api::annotations::FIELD_MANAGER).
+    /// Conflicts are overridden on the operator's own objects ([`is_ours`](crate::is_ours)). If
+    /// `metadata.uid` or `metadata.resourceVersion` is set, the existing object must match it.
     Apply(Box<Object>),
     Delete {
         kind: ObjectKind,
@@ -202,7 +205,7 @@ pub enum Action {
         uid: String,
         resource_version: Option<String>,
     },
-    /// Dry-run the pod that would replace a node's pod. The next pass sees the result in
+    /// Dry-run the pod that would replace a node's pod. The next reconcile sees the result in
     /// [`LatestReplies::trials`](crate::LatestReplies::trials).
     TrySuccessor {
         node: String,
@@ -213,13 +216,13 @@ pub enum Action {
     },
     /// Check that the new pods of a growing ring could be created and scheduled.
     TryGrowth(Box<Growth>),
-    /// Delete a `StatefulSet` and orphan its pods. It is recreated with other immutable fields, and
-    /// adopts the pods.
+    /// Delete a `StatefulSet` and orphan its pods, in order to change its immutable fields. The
+    /// operator then recreates it, and it adopts the pods.
     Orphan {
         name: String,
         uid: String,
     },
-    /// `PUT` a desired document to a node's sidecar.
+    /// Send a node's sidecar its desired state, with an HTTP `PUT`.
     Assign {
         node: String,
         address: String,
@@ -249,8 +252,8 @@ pub enum Action {
         pod_uid: String,
         address: String,
     },
-    /// Start a task in a bucket, through a node. A later pass sees the result in
-    /// [`Observed::bucket_tasks`](crate::Observed::bucket_tasks).
+    /// Have a node start a task in the object storage for backups. A later reconcile sees the
+    /// result in [`Observed::bucket_tasks`](crate::Observed::bucket_tasks).
     RunBucketTask {
         id: String,
         node: String,
@@ -259,7 +262,8 @@ pub enum Action {
         place: Box<BackupPlace>,
         task: Box<BucketTask>,
     },
-    /// Send a node the answer to a REST call that is waiting there.
+    /// Send a node the operator's answer to an administrator's REST call, which is waiting at that
+    /// node's sidecar.
     AnswerCall {
         node: String,
         pod_uid: String,
@@ -316,8 +320,8 @@ pub enum Action {
         name: String,
         uid: String,
     },
-    /// An Event on the `DynomiteCluster` about the previous action of the step. It is not written
-    /// if that action fails.
+    /// Write an Event on the `DynomiteCluster`. The Event describes the previous action of the same
+    /// planner step, and is not written if that action fails.
     Event {
         kind: EventKind,
         /// A documented reason in `CamelCase`.
@@ -330,7 +334,7 @@ pub enum Action {
 /// write from an operator instance that has lost its leadership changes nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AsSeen {
-    /// Its name, in the cluster's namespace.
+    /// The object's name, in the cluster's namespace.
     pub name: String,
     pub uid: String,
     pub version: String,
@@ -436,7 +440,7 @@ impl Action {
 pub struct Certificates {
     /// The Secret that holds the CA and the operator's client certificate.
     pub ca_secret: String,
-    /// Whether to create a new CA. Otherwise the CA in the Secret signs.
+    /// Whether to create a new CA. Otherwise the existing CA in `ca_secret` signs the certificates.
     pub new_ca: bool,
     pub node_secret: String,
     pub new_node: bool,
@@ -460,12 +464,12 @@ pub enum EventKind {
     reason = "an action holds it in a box, and nothing holds many"
 )]
 pub enum Object {
-    /// A rack.
+    /// The `StatefulSet` of a rack.
     StatefulSet(StatefulSet),
     Service(Service),
-    /// The token record.
+    /// The `ConfigMap` that stores the ring's tokens.
     ConfigMap(ConfigMap),
-    /// How many nodes may be evicted.
+    /// The limit on evictions among the replicas of one token.
     PodDisruptionBudget(PodDisruptionBudget),
     /// The annotations and the size of an existing volume claim.
     PersistentVolumeClaim(PersistentVolumeClaim),
@@ -497,7 +501,8 @@ impl Object {
     }
 }
 
-/// A write to one object. It fails if the object has changed since it was observed.
+/// A write to one object for access control, such as a Secret or the network policy. The write
+/// fails if the object has changed since it was observed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AccessWrite {
     pub name: SourceName,

@@ -1,4 +1,5 @@
-//! How backups and restores retry a token's transfer: how often, when, and on which node.
+//! Decides how often, when and on which node a backup or a restore retries the transfer of a
+//! token's data.
 
 use std::time::Duration;
 
@@ -21,14 +22,14 @@ pub(crate) fn end_of_backoff(earlier_failures: u32, now: Timestamp) -> Time {
     Time(now.checked_add(backoff(earlier_failures)).unwrap_or(now))
 }
 
-/// The end of the current backoff, if it is not over yet. A time so far in the future that a wrong
-/// clock must have written it is ignored.
+/// The end of the current backoff, if it is not over yet. `not_before` is ignored if it is so far
+/// in the future that it must come from a wrong clock.
 pub(crate) fn backoff_until(not_before: Option<&Time>, now: Timestamp) -> Option<Timestamp> {
     Some(not_before?.0).filter(|at| *at > now && !is_ahead(*at, now))
 }
 
-/// Picks the next candidate node after each failure, because one node may have a full volume or be
-/// unable to reach the bucket.
+/// Picks the node for the next attempt. Each failure moves on to the next candidate, because one
+/// node may have a full volume or be unable to reach the bucket.
 pub(crate) fn candidate<T>(candidates: &[T], failures: u32) -> Option<&T> {
     candidates.get(failures as usize % candidates.len().max(1))
 }

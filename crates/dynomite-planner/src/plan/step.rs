@@ -1,4 +1,5 @@
-//! The input and the decisions of one step of a plan.
+//! Defines the input (`Pass`) and the output (`Step`) of each step of the planner. One reconcile
+//! runs all steps in order.
 
 use dynomite_api::Token;
 use dynomite_api::contract::BackupPlace;
@@ -27,18 +28,18 @@ pub(crate) struct Pass<'a> {
     pub(crate) ring: &'a Ring<'a>,
     pub(crate) underway: &'a Underway<'a>,
     pub(crate) now: Timestamp,
-    /// The decisions of the earlier steps of this pass.
+    /// The decisions that the earlier steps of this reconcile have made.
     pub(crate) earlier: &'a Plan,
-    /// The current comparison of replicas. It is computed once per pass, because it is costly and
-    /// the same for every node.
+    /// The comparison of the replicas' keys that should run now, or when the next is due. It is
+    /// computed once per reconcile, because it is costly and the same for every node.
     pub(crate) compared: &'a NextComparison,
-    /// The last backup and restore, also computed once per pass.
+    /// The last backup and the last restore, also computed once per reconcile.
     pub(crate) history: RingHistory,
 }
 
 impl Pass<'_> {
-    /// Whether an earlier step of this pass takes a node down, changes a `StatefulSet`, or dry-runs
-    /// a changed pod template.
+    /// Whether an earlier step of this reconcile takes a node down, changes a `StatefulSet`, or
+    /// dry-runs a changed pod template.
     pub(crate) fn is_moving(&self) -> bool {
         self.earlier.actions.iter().any(|planned| {
             planned.action.disrupts()
@@ -80,8 +81,8 @@ impl Step {
         }
     }
 
-    /// Records that the step loses writes. The record's ID is derived from the state of `node`,
-    /// which distinguishes this loss from a later one.
+    /// Records for the status that the step loses writes. The ID of this loss record is derived
+    /// from the pod and the proof of `node`, so that a later loss gets another ID.
     pub(crate) fn lose(
         &mut self,
         pass: &Pass<'_>,
@@ -103,7 +104,8 @@ impl Step {
         });
     }
 
-    /// Records the writes that `safety` has allowed the step to lose.
+    /// Records for the status the writes that the step will lose, and whose loss the `safety`
+    /// module has allowed.
     pub(crate) fn give_up(&mut self, pass: &Pass<'_>, given_up: Vec<GivenUp>) {
         for it in given_up {
             let mut nodes = pass
@@ -117,10 +119,11 @@ impl Step {
         }
     }
 
-    /// Like [`Self::give_up`], for an instruction to a node that the operator may later withdraw.
-    /// The node then accepts more writes, so a second instruction loses more. If the number of lost
-    /// writes is unknown, the record would not show that increase. So in that case each instruction
-    /// gets its own record.
+    /// Like [`Self::give_up`], for writes that are lost through an instruction to a node. The
+    /// operator may withdraw the instruction and send it again later. The node accepts more writes
+    /// in between, so the second instruction loses more. If the number of lost writes is unknown, a
+    /// single loss record would not show that increase. So in that case each instruction gets its
+    /// own record.
     pub(crate) fn give_up_by_order(
         &mut self,
         pass: &Pass<'_>,
@@ -138,9 +141,10 @@ impl Step {
         }
     }
 
-    /// Like [`Self::give_up`], for a comparison of replicas. The reference replica keeps its proof,
-    /// so its state would not distinguish this loss from a later one. The record's ID therefore
-    /// includes the missed writes.
+    /// Like [`Self::give_up`], for writes that are lost when the replicas' keys are compared and
+    /// repaired. The ID of the loss record also covers which writes were missed. The node's state
+    /// alone would not distinguish this loss from a later one, because the replica that the others
+    /// copy keeps its proof.
     pub(crate) fn give_up_by_comparison(
         &mut self,
         pass: &Pass<'_>,
@@ -154,8 +158,8 @@ impl Step {
         }
     }
 
-    /// Removes an administrator's request annotation from the cluster, and reports the result in an
-    /// Event.
+    /// Answers a request that an administrator has made with an annotation on the cluster: removes
+    /// the annotation, and reports the result in an Event.
     pub(crate) fn answer(&mut self, annotation: &'static str, value: &str, event: Action) {
         let value = value.to_owned();
         let take = Action::TakeAnnotation { annotation, value };
@@ -163,8 +167,8 @@ impl Step {
         self.act(event, format!("requested by the annotation {annotation}"));
     }
 
-    /// Withdraws the request for a task. The operator then forgets the result, so the next request
-    /// runs the task again.
+    /// Withdraws the request for an object storage task. The operator then forgets the result, so
+    /// the next request runs the task again.
     pub(crate) fn withdraw(&mut self, place: &BackupPlace, task: &BucketTask) {
         self.bucket_tasks
             .remove(&super::bucket_tasks::id(place, task));
@@ -194,7 +198,8 @@ impl Step {
         }
     }
 
-    /// Asks for another pass after [`POLL_INTERVAL`], to follow work that no watch reports.
+    /// Asks for another reconcile after [`POLL_INTERVAL`], to check on work whose progress triggers
+    /// no Kubernetes watch.
     pub(crate) fn poll(&mut self, now: Timestamp) {
         self.wake_all(now.checked_add(POLL_INTERVAL).ok());
     }
@@ -274,7 +279,7 @@ pub(crate) fn delete_seen(kind: ObjectKind, metadata: &ObjectMeta, exact: bool) 
     })
 }
 
-/// The current comparison of replicas, or the time of the next comparison.
+/// Which comparison of the replicas' keys should run now, or when the next comparison is due.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct NextComparison {
     pub(crate) round: Option<Round>,
@@ -288,13 +293,13 @@ impl NextComparison {
     }
 }
 
-/// The comparison that should run now.
+/// One run of the comparison of keys among the replicas of a token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Round {
     pub(crate) token: Token,
     pub(crate) number: u64,
     pub(crate) basis: String,
-    /// Identifies the missed writes that this comparison is to repair, if any. In that case only
-    /// the ready voting replicas take part.
+    /// A digest of the missed writes that this comparison must repair; `None` for a routine
+    /// comparison. If it is set, only the replicas that are ready and vote take part.
     pub(crate) gaps: Option<String>,
 }

@@ -1,15 +1,16 @@
-//! The operator's reasons in a `DynomiteBackup` or a `DynomiteRestore`. A failure of a node or of
-//! the object storage keeps its own reason, and its message has the details.
+//! Lists the reasons that the operator sets in the status of a `DynomiteBackup` or a
+//! `DynomiteRestore`. If a node or the object storage fails, the status has that failure's own
+//! reason instead, and the message has the details.
 
 /// The ring's kind of store (`spec.store.kind`) does not support this operation. The message names
 /// the missing feature.
 pub(crate) const ABILITY_MISSING: &str = "AbilityMissing";
 /// An administrator aborted the restore.
 pub(crate) const ABORTED: &str = "Aborted";
-/// The restore or point-in-time backup waits until the ring's latest writes are uploaded to the
-/// archive.
+/// The restore or point-in-time backup waits until the ring has uploaded its latest writes to the
+/// archive (the write log in the backup store).
 pub(crate) const AWAITS_UPLOAD: &str = "AwaitsUpload";
-/// The backup's manifest is missing from the bucket.
+/// The backup's manifest (the file that lists its contents) is missing from the bucket.
 pub(crate) const BACKUP_GONE: &str = "BackupGone";
 /// The backup has not completed, so it cannot be restored.
 pub(crate) const BACKUP_INCOMPLETE: &str = "BackupIncomplete";
@@ -32,7 +33,8 @@ pub(crate) const DOES_NOT_FIT: &str = "DoesNotFit";
 /// This restore has already run, and its status was lost since. It does not run again, because that
 /// would discard the writes made after it. To repeat it, create another `DynomiteRestore`.
 pub(crate) const DONE_BEFORE: &str = "DoneBefore";
-/// The operator cannot parse the manifest entry in which a node describes its snapshot.
+/// The operator cannot parse a node's description of its snapshot, which it needs for the backup's
+/// manifest.
 pub(crate) const ENTRY_UNREADABLE: &str = "EntryUnreadable";
 /// A file to restore has an unknown format.
 pub(crate) const FILE_UNREADABLE: &str = "FileUnreadable";
@@ -48,18 +50,18 @@ pub(crate) const LOADING: &str = "Loading";
 pub(crate) const MANIFEST_CHANGED: &str = "ManifestChanged";
 /// The restore found that the manifest in the bucket has changed since the backup wrote it.
 pub(crate) const MANIFEST_DIFFERS: &str = "ManifestDiffers";
-/// The manifest is corrupt, or belongs to another backup.
+/// The backup's manifest is corrupt, or belongs to another backup.
 pub(crate) const MANIFEST_UNREADABLE: &str = "ManifestUnreadable";
 /// The operator cannot build a valid manifest from the nodes' snapshots.
 pub(crate) const MANIFEST_UNWRITABLE: &str = "ManifestUnwritable";
-/// The upload of the manifest failed until the timeout.
+/// The upload of the backup's manifest kept failing until the timeout.
 pub(crate) const MANIFEST_UNWRITTEN: &str = "ManifestUnwritten";
 /// The upload of the manifest has failed, and is being retried.
 pub(crate) const MANIFEST_WAITS: &str = "ManifestWaits";
 /// The ring has not started serving yet. A backup waits until it has.
 pub(crate) const NEVER_SERVED: &str = "NeverServed";
-/// The restore is refused, because this ring follows another datacenter. Restore into the home
-/// datacenter instead.
+/// The restore is refused, because this ring replicates another datacenter, its home. Restore into
+/// the home datacenter instead.
 pub(crate) const NOT_THE_HOME: &str = "NotTheHome";
 /// A token has no node that is healthy enough for the backup or restore.
 pub(crate) const NO_NODE: &str = "NoNode";
@@ -87,7 +89,7 @@ pub(crate) const NODE_LOST: &str = "NodeLost";
 pub(crate) const NOT_AT_REST: &str = "NotAtRest";
 /// The backup cannot be decrypted: the encryption key is wrong, or the backup is corrupt.
 pub(crate) const NOT_DECRYPTED: &str = "NotDecrypted";
-/// Retention could not delete expired backups.
+/// The operator could not delete the backups that have expired under the retention policy.
 pub(crate) const NOT_DELETED: &str = "NotDeleted";
 /// A store failed to load the backup. The store's log says why.
 pub(crate) const NOT_LOADED: &str = "NotLoaded";
@@ -101,7 +103,7 @@ pub(crate) const OBJECT_LOCKED: &str = "ObjectLocked";
 pub(crate) const PLACEMENT_UNKNOWN: &str = "PlacementUnknown";
 /// The backup or restore is queued behind other work.
 pub(crate) const QUEUED: &str = "Queued";
-/// The verification is reading the manifest.
+/// The verification is reading the backup's manifest.
 pub(crate) const READING: &str = "Reading";
 /// A point-in-time restore waits while the archived log is replayed into a temporary backup.
 pub(crate) const REPLAYING: &str = "Replaying";
@@ -123,8 +125,8 @@ pub(crate) const STORE_REFUSES: &str = "StoreRefuses";
 pub(crate) const STORE_UNAVAILABLE: &str = "StoreUnavailable";
 /// A new ring is restarting its engines to use the hash tag of the backup that it restores.
 pub(crate) const TAKING_HASH_TAG: &str = "TakingHashTag";
-/// The requested time is not covered by the archive. The message lists the nearest times that can
-/// be restored.
+/// The archived write log does not cover the requested time. The message lists the nearest times
+/// that can be restored.
 pub(crate) const TIME_NOT_ARCHIVED: &str = "TimeNotArchived";
 /// The verification of a token timed out.
 pub(crate) const TOOK_TOO_LONG: &str = "TookTooLong";

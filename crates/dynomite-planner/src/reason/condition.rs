@@ -1,5 +1,5 @@
-//! Reasons that only the conditions of a `DynomiteCluster` have. A condition may also have the
-//! reason of a wait.
+//! Lists the reasons that appear only in the conditions of a `DynomiteCluster`. A condition may
+//! also have one of the reasons in `wait`, which say what the operator waits for.
 
 /// `Ready`: every node is ready.
 pub(crate) const ALL_NODES_READY: &str = "AllNodesReady";
@@ -54,13 +54,13 @@ pub(crate) const SYNCED: &str = "Synced";
 /// `Durable`: a voting replica may acknowledge a write that is not safely on its disk. The message
 /// names the node and the cause.
 pub(crate) const NOT_SYNCING: &str = "NotSyncing";
-/// `Durable` or `LogArchived`: this ring follows a home datacenter, so check the condition there.
-/// The home decides how durable a write is, and only the home archives the log.
+/// `Durable` or `LogArchived`: this ring replicates a home datacenter, so check the condition on
+/// the home's ring. The home decides how durable a write is, and only the home archives the log.
 pub(crate) const FOLLOWS_HOME: &str = "FollowsHome";
 /// `Databases`: clients can use the databases 0 to 15.
 pub(crate) const ALL_DATABASES: &str = "AllDatabases";
-/// `Databases`: databases 1 to 15 are not available yet. They wait for a node, another datacenter,
-/// or the end of a rescale.
+/// `Databases`: databases 1 to 15 are not available yet. The operator waits for a node, for another
+/// datacenter, or for the end of a rescale.
 pub(crate) const DATABASES_PENDING: &str = "DatabasesPending";
 /// `Databases`: a ring with this spec has only database 0. The message says why.
 pub(crate) const ONE_DATABASE: &str = "OneDatabase";
@@ -96,7 +96,7 @@ pub(crate) const UNSUPPORTED_COMMANDS: &str = "UnsupportedCommands";
 pub(crate) const WRITES_AT_ONE: &str = "WritesAtOne";
 /// `RemotesKnown`: the nodes of every remote datacenter are reachable.
 pub(crate) const REACHED: &str = "Reached";
-/// `RemotesKnown`: every remote datacenter answers at its `describe` URL.
+/// `RemotesKnown`: every remote datacenter answers at its `describe` URL, which lists its nodes.
 pub(crate) const DESCRIBED: &str = "Described";
 /// `BackupHealthy`: the last backup completed.
 pub(crate) const LAST_COMPLETED: &str = "LastCompleted";
@@ -110,14 +110,15 @@ pub(crate) const VERIFICATION_FAILED: &str = "VerificationFailed";
 pub(crate) const BACKUP_WAITS: &str = "BackupWaits";
 /// `BackupHealthy`: a schedule is invalid.
 pub(crate) const SCHEDULE_INVALID: &str = "ScheduleInvalid";
-/// `LogArchived`: the log is being archived, and you can restore to a recent point in time.
+/// `LogArchived`: the log of writes is being uploaded to the backup store, and you can restore to a
+/// recent point in time.
 pub(crate) const ARCHIVING: &str = "Archiving";
-/// `LogArchived`: a token's uploads to the archive are delayed or failing.
+/// `LogArchived`: the uploads of a token's write log to the backup store are delayed or failing.
 pub(crate) const ARCHIVE_LAGS: &str = "ArchiveLags";
 /// `LogArchived`: the nodes of a token have not started archiving yet, or have not reported it yet.
 pub(crate) const AWAITING_ARCHIVE: &str = "AwaitingArchive";
-/// `LogArchived`: the log is being archived, but a point-in-time restore also needs a base backup,
-/// and there is no suitable one yet.
+/// `LogArchived`: the log is being archived, but a point-in-time restore also needs a full backup
+/// on which to replay the log, and there is no suitable backup yet.
 pub(crate) const AWAITING_BASE: &str = "AwaitingBase";
 /// `LogArchived`: the operator cannot list the archive, so the restorable periods in the status may
 /// be outdated.
@@ -135,7 +136,7 @@ pub(crate) const NOT_PAUSED: &str = "NotPaused";
 /// `DatacentersLevel`: no other datacenter is linked. `spec.remoteDatacenters` is empty, for
 /// example after `kubectl dynomite detach`.
 pub(crate) const NOT_LINKED: &str = "NotLinked";
-/// `DatacentersLevel`: the following datacenters are in sync with the home.
+/// `DatacentersLevel`: the follower datacenters are in sync with the home.
 pub(crate) const IN_STEP_WITH_HOME: &str = "InStepWithHome";
 /// `Rescaled`: the ring has the number of nodes in `spec.nodesPerRack`.
 pub(crate) const SIZE_REACHED: &str = "SizeReached";

@@ -1,4 +1,4 @@
-//! The Events that the operator writes when it acts.
+//! Lists the reasons of the Kubernetes Events that the operator writes when it acts.
 
 /// The ring starts serving clients for the first time.
 pub(crate) const RING_SERVES: &str = "RingServes";
@@ -15,15 +15,15 @@ pub(crate) const RACK_RETIRED: &str = "RackRetired";
 pub(crate) const RESCALE_STARTED: &str = "RescaleStarted";
 /// A rescale has moved a key range to its new owner.
 pub(crate) const RANGE_MOVED: &str = "RangeMoved";
-/// A rescale has cancelled the move of a key range, which stays with its owner for now. This is a
-/// warning if the move has failed.
+/// A rescale has cancelled the migration of a key range, which stays with its current owner for
+/// now. This is a warning if the migration has failed.
 pub(crate) const MOVE_ABANDONED: &str = "MoveAbandoned";
 /// The rescale is complete: the ring has the number of nodes in `spec.nodesPerRack`.
 pub(crate) const RESCALE_COMPLETED: &str = "RescaleCompleted";
 /// A user has a new password.
 pub(crate) const PASSWORD_CHANGED: &str = "PasswordChanged";
-/// The Secret for applications has a new CA, which applications must trust before the overlap
-/// period ends.
+/// The Secret for applications has a new CA. Applications must trust it before the overlap period
+/// ends, after which the nodes switch to a certificate from that CA.
 pub(crate) const CA_PUBLISHED: &str = "CaPublished";
 /// An annotation or a REST call created a `DynomiteBackup`.
 pub(crate) const BACKUP_REQUESTED: &str = "BackupRequested";
@@ -71,8 +71,8 @@ pub(crate) const CA_REPLACED: &str = "CaReplaced";
 pub(crate) const CERTIFICATE_REPAIRED: &str = "CertificateRepaired";
 /// Warning: the `ConfigMap` with the ring's tokens was missing, and was rebuilt.
 pub(crate) const TOKEN_RECORD_REBUILT: &str = "TokenRecordRebuilt";
-/// Warning: the recorded last run of a schedule was in the future, and is ignored. Check the clock
-/// of the operator's machine.
+/// Warning: the recorded time of a backup schedule's last run was in the future, and is ignored.
+/// Check the clock of the Kubernetes node that runs the operator.
 pub(crate) const SCHEDULE_RESET: &str = "ScheduleReset";
 /// Warning: a backup request by annotation was refused. The name is invalid, or belongs to a
 /// finished backup.
@@ -81,17 +81,18 @@ pub(crate) const BACKUP_REFUSED: &str = "BackupRefused";
 pub(crate) const BACKUP_FAILED: &str = "BackupFailed";
 /// Warning: a backup failed its verification. Do not rely on this backup.
 pub(crate) const BACKUP_NOT_VERIFIED: &str = "BackupNotVerified";
-/// Warning: a `DynomiteBackup` was deleted, but its objects were not. The backup store was
-/// unreachable for five minutes, or is no longer configured. Delete the objects yourself.
+/// Warning: a `DynomiteBackup` was deleted, but its files in the backup store were not. The backup
+/// store was unreachable for five minutes, or is no longer configured. Delete the files yourself.
 pub(crate) const BACKUP_OBJECTS_LEFT: &str = "BackupObjectsLeft";
 /// Warning: the request to rebuild the `DynomiteBackup` objects failed. The annotation is invalid,
 /// or a backup store cannot be listed.
 pub(crate) const CATALOG_REFUSED: &str = "CatalogRefused";
-/// Warning: retention deletes no old backups, because the newest backup is not usable. Delete that
-/// backup's directory, or take another backup.
+/// Warning: the retention policy deletes no old backups, because the newest backup is not usable.
+/// Delete that backup's directory, or take another backup.
 pub(crate) const RETENTION_WAITS: &str = "RetentionWaits";
-/// Warning: retention did not free all space. The bucket keeps expired backups, or the operator
-/// could not read the backup store or find out which backups are being restored.
+/// Warning: the retention policy did not free all the space that it should. Either the bucket keeps
+/// expired backups, or the operator could not read the backup store or find out which backups are
+/// being restored.
 pub(crate) const RETENTION_INCOMPLETE: &str = "RetentionIncomplete";
 /// Warning: a restore request by annotation was refused. The annotation is invalid, or that restore
 /// is being aborted.

@@ -1,5 +1,5 @@
-//! What the operator waits for or warns of, in conditions, in `status.plan` and in the findings of
-//! nodes.
+//! Lists the reasons for which the operator waits or warns. They appear in conditions, in
+//! `status.plan`, and among the problems (findings) that the status lists for each node.
 
 /// New passwords or certificates are being rolled out to the nodes.
 pub(crate) const ACCESS_CHANGING: &str = "AccessChanging";
@@ -20,7 +20,7 @@ pub(crate) const AMOUNT_TOO_SMALL: &str = "AmountTooSmall";
 pub(crate) const ANNOTATION_IGNORED: &str = "AnnotationIgnored";
 /// A new home datacenter waits to start until it has confirmed that no other datacenter has data.
 pub(crate) const AWAITING_DATACENTER: &str = "AwaitingDatacenter";
-/// A token in a following datacenter still has to catch up with the home, or to copy it.
+/// A token in a follower datacenter still has to catch up with the home, or to copy it.
 pub(crate) const AWAITING_HOME: &str = "AwaitingHome";
 /// A backup is running.
 pub(crate) const BACKING_UP: &str = "BackingUp";
@@ -40,12 +40,12 @@ pub(crate) const CHECKING_IMAGES: &str = "CheckingImages";
 /// The size in the annotation `dynomite.io/check-size` has passed its checks: the ring could grow
 /// to that size.
 pub(crate) const SIZE_FITS: &str = "SizeFits";
-/// A rescale waits for its checks.
+/// A rescale waits for the checks that the ring fits at its new size.
 pub(crate) const CHECKING_SIZE: &str = "CheckingSize";
 /// Clock skew: a node's clock differs from its replicas' clocks by more than a second.
 pub(crate) const CLOCK_DIFFERS: &str = "ClockDiffers";
-/// No replica of a token has all writes. Their keys are compared and repaired before a node copies
-/// a replica or a rack is removed.
+/// No replica of a token has all writes. So the replicas' keys are compared and repaired first,
+/// before a node copies a replica or a rack is removed.
 pub(crate) const COMPARED_FIRST: &str = "ComparedFirst";
 /// The kubelet cannot create a container.
 pub(crate) const CONTAINER_NOT_CREATED: &str = "ContainerNotCreated";
@@ -56,18 +56,20 @@ pub(crate) const CONTAINER_NOT_RESTARTED: &str = "ContainerNotRestarted";
 pub(crate) const COPY_PENDING: &str = "CopyPending";
 /// A container keeps exiting.
 pub(crate) const CRASH_LOOP: &str = "CrashLoop";
-/// A following datacenter lags behind the home by 5 s or more, or is copying the home.
+/// A follower datacenter lags behind the home by 5 s or more, or is copying the home.
 pub(crate) const DATACENTER_BEHIND: &str = "DatacenterBehind";
 /// A linked datacenter is unreachable.
 pub(crate) const DATACENTER_UNREACHABLE: &str = "DatacenterUnreachable";
 /// `spec.home` would replace the data of this ring or of other datacenters, and waits for your
 /// consent. This is also a Warning Event when a restore begins in a home datacenter.
 pub(crate) const DATA_WOULD_BE_REPLACED: &str = "DataWouldBeReplaced";
-/// `spec.home.detached` has closed the links to the home, so the ring refuses writes.
+/// `spec.home.detached` has closed the connections to the home datacenter, so the ring refuses
+/// writes.
 pub(crate) const DETACHED: &str = "Detached";
-/// The ring is delivering its pending local writes to the home, and then closes its links.
+/// The ring is detaching from its home datacenter. It first delivers the writes that it has
+/// acknowledged locally, and then closes its connections to the home.
 pub(crate) const DETACHING: &str = "Detaching";
-/// A disruption budget refuses the eviction of a pod.
+/// A PodDisruptionBudget refuses the eviction of a pod.
 pub(crate) const DISRUPTION_BUDGET: &str = "DisruptionBudget";
 /// A node rejected its new configuration and keeps the old one.
 pub(crate) const DOCUMENT_REFUSED: &str = "DocumentRefused";
@@ -96,34 +98,39 @@ pub(crate) const HOME_EMPTY: &str = "HomeEmpty";
 pub(crate) const HOME_HELD_BACK: &str = "HomeHeldBack";
 /// `spec.home` is outdated: it differs from the actual home in `status.home`.
 pub(crate) const HOME_SPEC_STALE: &str = "HomeSpecStale";
-/// A following ring cannot reach a home that has a quorum, so all writes fail except local writes.
+/// A follower ring cannot reach a home that has a quorum. All writes fail, except those that the
+/// ring may acknowledge itself (`spec.home.localWrites`).
 pub(crate) const HOME_UNREACHABLE: &str = "HomeUnreachable";
 /// An image cannot be pulled.
 pub(crate) const IMAGE_NOT_PULLED: &str = "ImageNotPulled";
-/// A token refuses writes, because its pending local writes have reached `spec.home.journalSize`.
+/// A token refuses writes, because its queue of locally acknowledged writes for the home has
+/// reached `spec.home.journalSize`.
 pub(crate) const JOURNAL_FULL: &str = "JournalFull";
-/// Pending local writes fill at least three quarters of a token's journal
-/// (`spec.home.journalSize`).
+/// Locally acknowledged writes that wait for the home fill at least three quarters of a token's
+/// queue (`spec.home.journalSize`).
 pub(crate) const JOURNAL_NEARLY_FULL: &str = "JournalNearlyFull";
 /// Growing beyond one node per rack spreads the keys over several nodes, which can break multi-key
 /// requests. Set `spec.rescale.allowSeparateKeys` to continue.
 pub(crate) const KEYS_WOULD_SEPARATE: &str = "KeysWouldSeparate";
-/// The ring's CA will be renewed within 30 days. Afterwards, copy the ring's link Secret to the
-/// linked datacenters again.
+/// The ring's CA will be renewed within 30 days. Afterwards, copy the ring's link Secret (its
+/// address and CA) to the linked datacenters again.
 pub(crate) const LINK_CA_DUE: &str = "LinkCaDue";
-/// A node cannot reach any replica through the gateway of another datacenter. The message has the
-/// error.
+/// A node cannot reach any replica through the gateway Service of another datacenter. The message
+/// has the error.
 pub(crate) const LINK_DOWN: &str = "LinkDown";
-/// The gateway has no address yet, or the copy of another ring's link Secret is missing.
+/// The link to another datacenter is not set up yet. The gateway Service has no address, or the
+/// copy of the other ring's link Secret is missing.
 pub(crate) const LINK_PENDING: &str = "LinkPending";
-/// A link Secret is corrupt, or describes a ring that is not compatible with this ring.
+/// The Secret that links this ring to another datacenter is corrupt, or describes a ring that is
+/// not compatible with this ring.
 pub(crate) const LINK_REFUSED: &str = "LinkRefused";
-/// A node cannot execute local writes, or the home refuses them. The message has the cause.
+/// A node of a follower datacenter cannot execute writes locally (`spec.home.localWrites`), or the
+/// home refuses those writes. The message has the cause.
 pub(crate) const LOCAL_WRITES_BLOCKED: &str = "LocalWritesBlocked";
 /// `spec.home.localWrites` has not taken effect, because a node is too old or unreachable.
 pub(crate) const LOCAL_WRITES_HELD_BACK: &str = "LocalWritesHeldBack";
-/// Local writes have been waiting for the home's confirmation for 5 s or more. Changes that could
-/// lose them are postponed.
+/// Writes that this follower datacenter has acknowledged locally have been waiting for the home's
+/// confirmation for 5 s or more. The operator postpones changes that could lose them.
 pub(crate) const LOCAL_WRITES_PENDING: &str = "LocalWritesPending";
 /// The Kubernetes node of a pod is down.
 pub(crate) const MACHINE_DOWN: &str = "MachineDown";
@@ -140,8 +147,8 @@ pub(crate) const MODULE_KEPT: &str = "ModuleKept";
 /// The modules in the spec are not rolled out, for example because the store's image does not
 /// contain one of them.
 pub(crate) const MODULE_REFUSED: &str = "ModuleRefused";
-/// A rescale failed to move a key range, which stays with its owner. The message says why, and when
-/// the move is retried.
+/// A rescale failed to migrate a key range, which stays with its current owner. The message says
+/// why, and when the migration is retried.
 pub(crate) const MOVE_FAILED: &str = "MoveFailed";
 /// An object of another owner has a name that the ring needs.
 pub(crate) const NAME_TAKEN: &str = "NameTaken";
@@ -159,7 +166,7 @@ pub(crate) const NODE_BEHIND: &str = "NodeBehind";
 /// Network partition: a node is disconnected from another node that its replicas can reach, or is
 /// not in sync with its leader.
 pub(crate) const NODE_CUT_OFF: &str = "NodeCutOff";
-/// A node failed a step, and retries.
+/// A node has failed at some task, such as its warm-up, and retries.
 pub(crate) const NODE_FAILED: &str = "NodeFailed";
 /// A node was told to stay out of service.
 pub(crate) const NODE_HELD: &str = "NodeHeld";
@@ -209,7 +216,7 @@ pub(crate) const PREVIOUS_OWNER: &str = "PreviousOwner";
 /// A majority of a token's replicas run on one machine or in one zone, which is a single point of
 /// failure.
 pub(crate) const RACKS_TOGETHER: &str = "RacksTogether";
-/// A remote datacenter does not answer at its `describe` URL.
+/// A remote datacenter does not answer at its `describe` URL, which lists its nodes.
 pub(crate) const REMOTE_UNANSWERED: &str = "RemoteUnanswered";
 /// The engines cannot reach nodes of a remote datacenter. Those nodes miss all writes in the
 /// meantime.
@@ -221,8 +228,8 @@ pub(crate) const REPLICA_MISSING: &str = "ReplicaMissing";
 pub(crate) const REPLICAS_DIFFER: &str = "ReplicasDiffer";
 /// A rescale is paused by `spec.rescale.paused`.
 pub(crate) const RESCALE_PAUSED: &str = "RescalePaused";
-/// The ring cannot be rescaled: it uses classical replication, is linked to another datacenter, or
-/// runs an old or third-party engine or sidecar.
+/// The ring cannot be rescaled: it uses classical (leaderless) replication, is linked to another
+/// datacenter, or runs an old or third-party engine or sidecar.
 pub(crate) const RESCALE_UNSUPPORTED: &str = "RescaleUnsupported";
 /// The ring is being rescaled. The message says what the rescale is doing or waiting for.
 pub(crate) const RESCALING: &str = "Rescaling";
@@ -234,7 +241,7 @@ pub(crate) const RESTART_REQUIRED: &str = "RestartRequired";
 pub(crate) const RESTORING: &str = "Restoring";
 /// The `StatefulSet` controller has not yet processed a rack's latest spec.
 pub(crate) const REVISION_PENDING: &str = "RevisionPending";
-/// The token record (a `ConfigMap`) of a rescaled ring is lost or outdated. The operator cannot
+/// The `ConfigMap` with the tokens of a rescaled ring is lost or outdated. The operator cannot
 /// rebuild it until enough nodes have reported which key ranges they own.
 pub(crate) const RING_MAP_UNKNOWN: &str = "RingMapUnknown";
 /// The endpoint URL of a backup store contains credentials or a query string. Put secrets into
@@ -263,8 +270,8 @@ pub(crate) const STORE_TOO_OLD: &str = "StoreTooOld";
 /// This release of the store is untested with this operator. The message says what will not work.
 /// This is also a Warning Event.
 pub(crate) const STORE_UNTESTED: &str = "StoreUntested";
-/// A following datacenter's store is too old to follow the home's store, or would be after a
-/// promotion or an image change. This is also a Warning Event.
+/// A follower datacenter's store is too old to replicate the home's store, or would be too old
+/// after a promotion or an image change. This is also a Warning Event.
 pub(crate) const STORES_DIFFER: &str = "StoresDiffer";
 /// A node's pod is not replaced, because the new pod would be rejected or could not be scheduled.
 pub(crate) const SUCCESSOR_REFUSED: &str = "SuccessorRefused";
@@ -282,8 +289,8 @@ pub(crate) const UNSCHEDULABLE: &str = "Unschedulable";
 /// The operator was upgraded, but the pods still run as the older release created them. They are
 /// restarted only when you approve it with the command in the message.
 pub(crate) const UPGRADE_AWAITS_APPROVAL: &str = "UpgradeAwaitsApproval";
-/// A store is too old to follow its leader. A copy would not help, so its pod gets the new image
-/// first.
+/// A node's store is too old to replicate its leader. A full copy would not help, so this pod gets
+/// the new image before the others.
 pub(crate) const UPGRADED_FIRST: &str = "UpgradedFirst";
 /// A volume has not reached its new size yet.
 pub(crate) const VOLUME_GROWING: &str = "VolumeGrowing";

@@ -1,5 +1,5 @@
-//! Containers that an administrator or a mesh has added to a node's pod. If such a container fails,
-//! the pod leaves the Services, but the node still replicates and votes.
+//! Inspects the containers that an administrator or a service mesh has added to a node's pod. If
+//! such a container fails, the pod leaves the Services, but the node still replicates and votes.
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::ContainerStatus;
@@ -23,7 +23,8 @@ impl Node<'_> {
             .filter(|it| !OWN_CONTAINERS.contains(&it.name.as_str()))
     }
 
-    /// The added container that keeps a working node out of the Services.
+    /// If the node works but its pod is not ready, the name of the added container that causes
+    /// this.
     pub(crate) fn kept_out_by(&self) -> Option<&str> {
         let works = !self.terminating() && self.proven() && self.heard().is_some_and(|it| it.ready);
         let unready = self.added_containers().find(|it| !it.ready)?;
@@ -47,8 +48,8 @@ impl Node<'_> {
             .or(awaited)
     }
 
-    /// Whether the pod would be ready without its added containers. This needs no report from the
-    /// sidecar.
+    /// Whether the pod would be ready if it had only the sidecar, the store and the engine. This
+    /// needs no report from the sidecar.
     pub(crate) fn passes_own_probes(&self) -> bool {
         let is_own = |it: &&ContainerStatus| OWN_CONTAINERS.contains(&it.name.as_str());
         let ready = self.containers().filter(is_own).filter(|it| it.ready);

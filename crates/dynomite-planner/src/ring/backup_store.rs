@@ -1,5 +1,5 @@
-//! The backup store that a backup or a restore uses: its name, its location (a *place*), and its
-//! credentials.
+//! Finds the backup store (a bucket or a volume) that a backup or a restore uses: its name, its
+//! location (a *place*), and its credentials.
 
 use dynomite_api::contract::{
     BackupPlace, DIR_IDENTITY, Provider, RestorePart, RestoredDatabases, ServiceUrl, TokenRange,
@@ -65,7 +65,7 @@ pub(crate) fn place(
     })
 }
 
-/// Whether the nodes need the content of a Secret to use a store.
+/// Whether the nodes need the content of a Secret to use a backup store.
 pub(crate) fn needs_secrets(cluster: &Cluster, store: &str) -> bool {
     let backup = cluster.spec.backup.as_ref();
     let found = backup.and_then(|backup| backup.store(Some(store)));
@@ -75,13 +75,14 @@ pub(crate) fn needs_secrets(cluster: &Cluster, store: &str) -> bool {
         || proxy.is_some_and(|proxy| proxy.credentials_secret.is_some())
 }
 
-/// Whether a node's pod has the volume, the token or the service account that a store needs.
+/// Whether a node's pod has the volume, the service account or the service account token that it
+/// needs to access a backup store.
 pub(crate) fn opens(cluster: &Cluster, node: &Node<'_>, store: &str) -> bool {
     let backup = cluster.spec.backup.as_ref();
     let found = backup.and_then(|backup| backup.store(Some(store)));
     let (Some(found), Some(pod)) = (found, node.pod_spec()) else {
-        // A missing store is reported elsewhere. A node without a pod will get a pod that matches
-        // the spec.
+        // Report no problem in these two cases. An unknown backup store is reported elsewhere, and
+        // a node without a pod will get a pod that matches the spec.
         return true;
     };
     let volumes = || pod.volumes.iter().flatten();
@@ -107,8 +108,8 @@ pub(crate) fn opens(cluster: &Cluster, node: &Node<'_>, store: &str) -> bool {
         && account.is_none_or(|name| pod.service_account_name.as_ref() == Some(name))
 }
 
-/// The message for work that must wait for a roll, because a running pod was created before the
-/// backup store was configured and cannot access it.
+/// If a running pod cannot access the backup store, because the pod was created before that store
+/// was configured, returns the message that the work waits for a rolling restart.
 pub(crate) fn awaited_roll(cluster: &Cluster, ring: &Ring<'_>, store: &str) -> Option<String> {
     let mut running = ring
         .nodes
@@ -177,7 +178,8 @@ impl NoPlace {
     }
 }
 
-/// The provider with its URLs as the spec has them.
+/// The storage provider of a backup store (S3, Google, Azure or a volume), with its URLs exactly as
+/// in the spec.
 pub(crate) fn provider(store: &BackupStore) -> Provider {
     if let Some(s3) = &store.s3 {
         let identity = s3.identity.as_ref().map(|identity| WebIdentity {
@@ -227,8 +229,8 @@ pub(crate) fn url(place: &BackupPlace, key: &str) -> String {
     }
 }
 
-/// The location in which a backup began. The status records it until the backup has ended and is
-/// cleaned up.
+/// The bucket or volume to which a backup began to write. The status records this location until
+/// the backup has ended and is cleaned up.
 pub(crate) fn begun_in(cluster: &Cluster, status: &DynomiteBackupStatus) -> Option<BackupPlace> {
     Some(completed(
         cluster,
@@ -236,8 +238,9 @@ pub(crate) fn begun_in(cluster: &Cluster, status: &DynomiteBackupStatus) -> Opti
     ))
 }
 
-/// Completes a location from a status so that nodes can use it. The status omits the query strings
-/// of URLs, which may hold secrets. They are taken from the spec, unless the store has moved.
+/// Completes the location of a backup store that was recorded in a status, so that nodes can use
+/// it. The status omits the query strings of URLs, because they may hold secrets. This function
+/// takes them from the spec, unless the spec now has another location.
 pub(crate) fn completed(cluster: &Cluster, recorded: &BackupPlace) -> BackupPlace {
     let recorded = recorded.public();
     match place_with(cluster, &recorded.store, String::new()) {
@@ -267,12 +270,13 @@ pub(crate) fn place_of(
     })
 }
 
-/// The error for a backup whose store has changed its location since the backup began. Continuing
-/// would split the backup over both locations.
+/// The error for a running backup if the location of its backup store has been changed in the spec.
+/// Continuing would split the backup over both locations.
 pub(crate) fn moved(cluster: &Cluster, status: &DynomiteBackupStatus) -> Option<String> {
     let begun = begun_in(cluster, status)?;
     let now = place_with(cluster, &status.store, String::new()).ok()?;
-    // A changed proxy does not change the location.
+    // Compare only the provider and the prefix, because a changed proxy does not change the
+    // location.
     ((now.provider, now.prefix) != (begun.provider, begun.prefix)).then(|| {
         format!(
             "store {} of spec.backup.stores was changed since the backup began in {}: create \
@@ -282,13 +286,14 @@ pub(crate) fn moved(cluster: &Cluster, status: &DynomiteBackupStatus) -> Option<
     })
 }
 
-/// Where a store has this ring's own backups and archive.
+/// The directory of a backup store that holds this ring's own backups and archived writes.
 pub(crate) fn own_ring(cluster: &Cluster, place: &BackupPlace) -> Result<Place, LayoutError> {
     let id = &cluster.id;
     Place::new(&place.prefix, &id.namespace, &id.name, &id.uid)
 }
 
-/// The prefix of the backups of a source cluster, or else of all rings with this ring's name.
+/// The object key prefix of the backups of `source`. Without `source`, the prefix covers all rings
+/// that have had this ring's namespace and name.
 pub(crate) fn source_prefix(
     cluster: &Cluster,
     place: &BackupPlace,
@@ -303,8 +308,9 @@ pub(crate) fn source_prefix(
     }
 }
 
-/// The backup store that a restore reads: the store that it names, else the store of its backup or
-/// of the archive, else the first store.
+/// The name of the backup store that a restore reads. This is the store in the restore's spec, or
+/// else the store that holds the requested backup or the archived writes, or else the cluster's
+/// first backup store.
 pub(crate) fn store_of(
     cluster: &Cluster,
     observed: &Observed,
@@ -327,11 +333,12 @@ pub(crate) fn store_of(
     Ok(first.ok_or(NoPlace::NoStores)?.name.clone())
 }
 
-/// What one token is to load in a restore, as recorded in the restore's status.
+/// The backup files that one token must load in a restore, as recorded in the restore's status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Pinned {
-    /// The recorded location, used if the store's current location is unknown.
+    /// The recorded location of the files. It is used if the backup store's current location is
+    /// unknown.
     pub(crate) place: BackupPlace,
     pub(crate) parts: Vec<RestorePart>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

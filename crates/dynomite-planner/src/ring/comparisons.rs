@@ -1,10 +1,10 @@
-//! The progress of the key comparison that repairs replicas before a step could lose writes that a
-//! majority acknowledged.
+//! Tracks the comparison of keys that must repair a token's replicas first, if an operation could
+//! otherwise lose writes that a majority has acknowledged.
 //!
 //! A comparison repairs keys, but does not update the sequence numbers of received writes, so the
-//! gaps in those numbers remain. Each round therefore has a *basis*: a text with a digest of the
-//! gaps that the round repairs, and the number of the attempt. The comparing node reports the
-//! basis, so it survives a restart of the operator.
+//! gaps in those numbers remain. To tell which gaps are already repaired, each run of a comparison
+//! (a *round*) has a label, its *basis*. The basis consists of a digest of the gaps and the number
+//! of the attempt. The comparing node reports the basis, so it survives a restart of the operator.
 
 use dynomite_api::Token;
 use dynomite_api::contract::CompareRound;
@@ -15,13 +15,13 @@ use crate::spec::Cluster;
 /// How many comparisons may fail. After that, nodes copy an incomplete replica rather than stay behind for ever.
 const ATTEMPTS: u32 = 6;
 
-/// The reason with which a round ends if the operator withdraws its request.
+/// The reason with which a comparison ends if the operator withdraws its request.
 pub(crate) const WITHDRAWN: &str = "Withdrawn";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Comparison {
-    /// The voting replicas have equal keys, and the reference replica has missed no write since the
-    /// comparison.
+    /// The voting replicas have equal keys, and the reference (the replica that the others would
+    /// copy) has missed no write since the comparison.
     Done,
     Due,
     /// Comparisons are turned off, a node cannot compare, or too many attempts have failed.
@@ -63,26 +63,28 @@ pub(super) fn last_round<'a>(node: &Node<'a>) -> Option<&'a CompareRound> {
     node.comparison()?.last.as_ref()
 }
 
-/// The basis of the round that follows `last`.
+/// The label (basis) of the comparison that follows `last`: the digest of the missed writes, and
+/// the attempt number.
 pub(crate) fn next_basis(gaps: &str, last: Option<&CompareRound>) -> String {
     format!("{gaps} {}", attempt(last))
 }
 
-/// Parses a round's basis into the digest of the gaps and the attempt number; `None` for a regular
-/// comparison.
+/// Parses a comparison's label (basis) into the digest of the missed writes and the attempt number.
+/// Returns `None` for a routine comparison.
 pub(crate) fn basis(round: &CompareRound) -> Option<(&str, u32)> {
     let (gaps, attempt) = round.basis.split_once(' ')?;
     Some((gaps, attempt.parse().ok()?))
 }
 
-/// The number of the next attempt.
+/// The attempt number of the comparison that follows `last`.
 pub(crate) fn attempt(last: Option<&CompareRound>) -> u32 {
     let failed = last.filter(|it| !found_all_equal(it));
     let Some((last, (_, count))) = failed.and_then(|last| Some((last, basis(last)?))) else {
         return 1;
     };
-    // Two cases do not count as a failed attempt: the round reached its limit of repairs, or the
-    // operator withdrew it, which a single lost report can cause.
+    // Do not count the last comparison as a failed attempt if it only reached its limit of repaired
+    // keys. Nor does it count if the operator withdrew it, because a single lost report can cause
+    // that.
     let goes_on = match &last.broken {
         Some(broken) => broken.reason == WITHDRAWN,
         None => last.found.more && last.found.repaired > 0,
@@ -91,7 +93,7 @@ pub(crate) fn attempt(last: Option<&CompareRound>) -> u32 {
     count.saturating_add(u32::from(counts)).max(1)
 }
 
-/// Whether a round has seen all keys, and left none different.
+/// Whether a comparison has checked all keys, and has left no difference between the replicas.
 fn found_all_equal(round: &CompareRound) -> bool {
     let found = &round.found;
     round.finished_at.is_some() && round.broken.is_none() && !found.more && found.left == 0

@@ -1,12 +1,11 @@
-//! Decides when clients get the databases 1 to 15, and which group (the replicas of one token)
-//! holds them.
+//! Decides when clients get the Redis databases 1 to 15. These databases are not sharded, so this
+//! module also chooses the one replica group (the replicas of one token) that holds them.
 //!
-//! ```text
-//! all nodes here and in linked rings support them -> the home picks its ordinal 0 -> following rings use that group
-//! ```
+//! Once all nodes of this ring and of linked rings support the databases, the home chooses the
+//! group with ordinal 0. Follower rings then use the same group.
 //!
-//! Once chosen, the group is kept in the token record and the desired documents, and later reports
-//! do not change it.
+//! The choice is saved in the ConfigMap with the ring's tokens, and in each node's desired state.
+//! Later reports of the nodes do not change it.
 
 use dynomite_api::Token;
 use dynomite_api::annotations::ANNOTATION_FIRST_GROUP;
@@ -21,7 +20,8 @@ use crate::observed::Observed;
 use crate::reason;
 use crate::spec::Cluster;
 
-/// The reason and the message of the condition `Databases`.
+/// Why clients cannot use databases 1 to 15, as a reason and a message for the condition
+/// `Databases`.
 type Obstacle = (&'static str, String);
 
 #[derive(Debug, Default)]
@@ -32,8 +32,8 @@ pub(crate) struct Databases {
 }
 
 impl Databases {
-    /// The group that the ring has chosen before. A new ring chooses again in each pass until it
-    /// serves.
+    /// Recalls which token the ring has chosen to hold databases 1 to 15. A new ring recalls
+    /// nothing, and chooses again in each reconcile until it serves.
     pub(super) fn remembered(cluster: &Cluster, observed: &Observed, ring: &Ring<'_>) -> Self {
         let record = observed.token_record(cluster);
         let recorded = record.and_then(|it| it.annotations().get(ANNOTATION_FIRST_GROUP));
@@ -46,14 +46,15 @@ impl Databases {
         }
     }
 
-    /// Decides the group. `ring` must already have its home and the [remembered](Self::remembered)
-    /// group.
+    /// Decides which token holds databases 1 to 15. `ring` must already have its home, and the
+    /// [remembered](Self::remembered) choice.
     pub(super) fn resolve(cluster: &Cluster, ring: &Ring<'_>) -> Self {
         let home = ring.home.followed();
         let of_home = home.and_then(|it| named_in(ring, it));
         let mut earlier = ring.databases.group;
         if ring.home.awaits_first_copy() {
-            // The home's data replaces this ring's data, so a group from before the link does not count.
+            // Forget a choice that this ring made before it was linked to the home, because the
+            // home's data replaces this ring's data.
             let is_heard = home.is_some_and(|it| news_of(ring.all(), it).next().is_some());
             let home_has_none = is_heard && of_home.is_none();
             let mut linked = logs(ring).filter(|it| it.home.is_some());
@@ -65,8 +66,8 @@ impl Databases {
             None => unable_node(ring).or_else(|| awaited(cluster, ring)),
         });
         let chosen = || {
-            // Prefer another datacenter's choice: it may have been the home, and have chosen just
-            // before a switchover.
+            // Prefer the token that another datacenter has chosen, because that datacenter may have
+            // been the home and have chosen just before a switchover.
             let mut others = cluster.remote_names().map(DatacenterId::of);
             let of_other = others.find_map(|it| named_in(ring, it));
             of_other.or(ring.tokens.by_ordinal.first().copied())
@@ -78,12 +79,14 @@ impl Databases {
         }
     }
 
-    /// The group for the nodes' documents; `None` while clients have only database 0.
+    /// The token that holds databases 1 to 15, as the operator tells the nodes; `None` while
+    /// clients have only database 0.
     pub(crate) fn first_group(&self) -> Option<Token> {
         self.group.filter(|_| self.obstacle.is_none())
     }
 
-    /// The group that may have keys of these databases, even while clients cannot reach them.
+    /// The token whose replicas may have keys in databases 1 to 15, even while clients cannot reach
+    /// those databases.
     pub(crate) fn chosen_group(&self) -> Option<Token> {
         self.group
     }
@@ -124,7 +127,8 @@ fn unsupported(cluster: &Cluster, ring: &Ring<'_>) -> Option<Obstacle> {
         return Some((reason::ONE_DATABASE, missing.to_string()));
     }
     let mut remotes = spec.remote_datacenters.iter();
-    // Check the spec, because a classical ring temporarily has leaders during a rescale.
+    // Judge by the spec and not by the nodes' reports, because even a classical (leaderless) ring
+    // has leaders during a rescale.
     let is_classical =
         spec.consistency.order == Some(WriteOrder::Classical) && ring.home.desired().is_none();
     let need =
@@ -141,8 +145,8 @@ fn unsupported(cluster: &Cluster, ring: &Ring<'_>) -> Option<Obstacle> {
     Some((reason::ONE_DATABASE, message))
 }
 
-/// Whether a node may be too old to parse ACL rules for databases, while the ring does not use
-/// databases 1 to 15 and so needs no such rules.
+/// Whether the ring does not use databases 1 to 15 yet, and has a node that does not support them.
+/// That node may be too old to parse ACL rules for databases, and the ring needs no such rules.
 pub(crate) fn awaits_upgrade(ring: &Ring<'_>) -> bool {
     ring.databases.group.is_none() && unaware_node(ring).is_some()
 }
@@ -156,9 +160,9 @@ fn unaware_node(ring: &Ring<'_>) -> Option<Obstacle> {
     Some((reason::ENGINE_UNAWARE, message))
 }
 
-/// An obstacle if a node does not support databases, or is unreachable. The unreachable nodes of a
-/// new ring are ignored: the group should be in its first documents, and it has no clients before
-/// its engines answer.
+/// Why databases 1 to 15 must wait, if a node does not support them or is unreachable. A new ring
+/// does not wait for unreachable nodes, so that its nodes get the databases with their first
+/// configuration. That is safe, because the ring has no clients before its engines answer.
 fn unable_node(ring: &Ring<'_>) -> Option<Obstacle> {
     unaware_node(ring).or_else(|| {
         let silent = ring.all().find(|node| node.engine().is_none());
@@ -167,8 +171,8 @@ fn unable_node(ring: &Ring<'_>) -> Option<Obstacle> {
     })
 }
 
-/// An obstacle while a classical ring changes to one order. Otherwise `SELECT` could succeed while
-/// the requests after it still fail.
+/// Makes databases 1 to 15 wait while a ring changes from leaderless to leader-based replication.
+/// Otherwise `SELECT` could succeed while the requests after it still fail.
 fn awaited_order(ring: &Ring<'_>) -> Option<Obstacle> {
     let is_classical = |node: &Node<'_>| {
         node.proven() && facts(node).is_some_and(|it| it.role == OrderRole::Classical)
@@ -177,20 +181,22 @@ fn awaited_order(ring: &Ring<'_>) -> Option<Obstacle> {
     (is_off && ring.all().any(is_classical)).then(|| until("one order has begun"))
 }
 
-/// What a ring still waits for when all its nodes support databases.
+/// Why databases 1 to 15 must still wait although all local nodes support them: for the home, for a
+/// rescale, or for another datacenter.
 fn awaited(cluster: &Cluster, ring: &Ring<'_>) -> Option<Obstacle> {
     if let Some(home) = ring.home.followed() {
         let event = "the home reports that it has them: see the home's condition Databases";
         return named_in(ring, home).is_none().then(|| until(event));
     }
-    // A ring of one rack has a replication log only during the rescale.
+    // Wait for the end of a rescale. The databases need a replication log, and a ring of one rack
+    // has that log only while the rescale runs.
     if ring.rescale.is_changing() {
         return Some(until("the rescale has ended"));
     }
     let is_able = |name: &str, id: Token| {
         let mut news = news_of(ring.holders(id), DatacenterId::of(name)).peekable();
-        // A new home need not wait here: it does not serve until it has reached the other
-        // datacenters anyway.
+        // A new home need not wait here for news from the other datacenter, because it does not
+        // serve until it has reached all datacenters anyway.
         let will_hear = news.peek().is_none() && is_new(ring);
         will_hear || news.any(|it| it.knows_databases && it.silent_seconds.is_none())
     };
@@ -235,8 +241,8 @@ pub(crate) fn condition(ring: &Ring<'_>) -> Option<(Option<bool>, &'static str, 
         }
         return Some((Some(false), why, message));
     }
-    // With the Search module, the engines themselves refuse databases 1 to 15, so the desired
-    // documents can keep the group.
+    // With the Search module, only report that databases 1 to 15 are unavailable. The nodes'
+    // configuration need not change, because the engines themselves refuse these databases.
     let mut modules = ring.all().filter_map(Node::modules);
     if modules.any(|it| it.has(Module::Search)) {
         let message = "databases 1 to 15 need a ring without the module Search".to_owned();

@@ -1,4 +1,4 @@
-//! `spec.consistency.durability: Disk`: when the setting goes into the desired documents, when its
+//! Implements `spec.consistency.durability: Disk`. Decides when the nodes get the setting, when its
 //! guarantee holds, and which replicas are sure to have every acknowledged write.
 
 use dynomite_api::Token;
@@ -8,8 +8,9 @@ use super::{Feature, Node, Ring};
 use crate::reason;
 use crate::spec::Cluster;
 
-/// Whether durability goes into the desired documents. It waits until nodes of older releases are
-/// upgraded. Once enabled, it stays enabled whatever the nodes report.
+/// Whether the operator tells the nodes to sync writes to disk before they acknowledge them. It
+/// first waits until nodes of older releases are upgraded. Once enabled, the setting stays enabled
+/// whatever the nodes report.
 pub(super) fn is_wanted(cluster: &Cluster, ring: &Ring<'_>) -> bool {
     let mut logs = ring.all().filter_map(|node| node.document()?.log);
     cluster.is_durable()
@@ -38,8 +39,8 @@ pub(crate) fn condition(
         let message = "this ring follows a home, so see the home's condition Durable for how durable a write is";
         return Some((None, reason::FOLLOWS_HOME, message.to_owned()));
     }
-    // A restarted engine also reports `Beginning` for a moment, which must not make the condition
-    // false again.
+    // Ignore the reason `Beginning` (the switch to leader-based replication) if the condition was
+    // already true, because a restarted engine also reports it for a moment.
     if let Some((false, why, message)) = write_order::condition(cluster, ring)
         && !(has_held && why == reason::BEGINNING)
     {
@@ -96,9 +97,10 @@ fn breach(node: &Node<'_>) -> Option<&'static str> {
     }
 }
 
-/// Checks that enough replicas of a durable ring with `racks` voting racks would remain. They must
-/// overlap with every majority, so that they have every acknowledged write, and a single disk is
-/// never enough. If too few remain, returns how many of them may vote, and how many are required.
+/// Checks that a token of a ring with durability `Disk` would keep enough replicas. `racks` is the
+/// number of voting racks. The remaining replicas must overlap with every majority, so that they
+/// have every acknowledged write. They must also be at least two, because a single disk is never
+/// enough. If they are too few, returns how many of them may vote, and how many are required.
 pub(crate) fn shortfall(
     cluster: &Cluster,
     ring: &Ring<'_>,

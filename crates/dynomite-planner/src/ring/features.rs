@@ -1,5 +1,5 @@
-//! Whether a node's sidecar and engine support a feature. A node runs an older release until its
-//! pod is replaced.
+//! Checks whether a node's sidecar and engine support a feature. They may not, because a node runs
+//! an older release until its pod is replaced.
 
 use dynomite_api::contract::{ArchiveOrder, DesiredLog, NodeDesired, OrderFacts};
 
@@ -20,7 +20,8 @@ pub(crate) enum Feature {
 impl Feature {
     fn is_in_sidecar(self, node: &Node<'_>) -> Option<bool> {
         let name = match self {
-            // A sidecar of an older release drops this field from its desired document.
+            // Check whether the sidecar has kept the field `order` of its desired state, because a
+            // sidecar of an older release drops that field.
             Self::OneOrder => return Some(node.document()?.order.is_some()),
             Self::Home => DesiredLog::FEATURE_HOME,
             Self::LocalWrites => DesiredLog::FEATURE_LOCAL_WRITES,
@@ -61,8 +62,9 @@ impl Node<'_> {
 }
 
 impl<'a> Ring<'a> {
-    /// A node that is known not to support the feature. Unreachable nodes are ignored, so that a
-    /// new ring has the feature in its first documents, and a restarting node does not turn it off.
+    /// Finds a node that is known not to support the feature. Unreachable nodes are ignored. So a
+    /// new ring has the feature from its first configuration on, and a restarting node does not
+    /// turn the feature off.
     pub(crate) fn node_without(&self, feature: Feature) -> Option<&Node<'a>> {
         self.all().find(|it| it.supports(feature) == Some(false))
     }

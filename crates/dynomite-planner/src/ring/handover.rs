@@ -1,10 +1,11 @@
-//! Whether the racks in the spec are healthy enough to serve the ring without the racks that are
-//! being removed. Which writes would be lost with the removed racks is a separate check, in `gate`.
+//! Checks whether the racks in the spec are healthy enough to serve the ring without the racks that
+//! are being removed. The `gate` module checks separately which writes would be lost with the
+//! removed racks.
 
 use super::{Node, Ring};
 use crate::spec::Cluster;
 
-/// Why the declared racks may lack data.
+/// Why the racks in the spec cannot yet take over from the racks that are being removed.
 pub(crate) enum Gap<'r> {
     NotReady(&'r Node<'r>),
     Behind(&'r Node<'r>),
@@ -13,7 +14,7 @@ pub(crate) enum Gap<'r> {
     TooFew { ready: usize, required: usize },
 }
 
-/// Whether every declared node is ready and in sync, and has its data on disk.
+/// Checks that every node of the racks in the spec is ready and in sync, and has its data on disk.
 pub(crate) fn have_all<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Result<(), Gap<'r>> {
     if let Some(node) = ring.nodes.iter().find(|node| !node.ready()) {
         return Err(Gap::NotReady(node));

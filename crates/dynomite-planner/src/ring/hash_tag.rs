@@ -1,7 +1,8 @@
-//! Decides a ring's hash tag: `{}` for a ring that begins empty, and otherwise the tag of its data.
+//! Decides which delimiters a ring uses for hash tags. A ring that starts empty gets `{}`, as in
+//! Redis Cluster. Any other ring keeps the setting with which its keys were stored.
 //!
-//! With another tag or hash function, a ring would look for keys on other nodes. So the tag is
-//! recorded wherever the tokens are: in the token record, on the claims and in the status.
+//! With another tag or hash function, a ring would look for keys on the wrong nodes. So the tag is
+//! recorded wherever the tokens are: in their ConfigMap, on the volume claims and in the status.
 
 use dynomite_api::annotations::ANNOTATION_HASH_TAG;
 use dynomite_api::contract::EngineSettings;
@@ -16,9 +17,10 @@ use crate::spec::Cluster;
 use crate::spec::settings::runs_our_engine;
 use crate::wait::Wait;
 
-/// The key of [`RecordedPlacement`] in the token record. Records of format 1 lack it.
+/// The key of [`RecordedPlacement`] in the ConfigMap with the ring's tokens. A ConfigMap from an
+/// older release (format 1) has no such key.
 pub(crate) const PLACEMENT_KEY: &str = "placement.json";
-/// The format version of the token record that introduced this entry.
+/// The format version of that ConfigMap which introduced the key `placement.json`.
 const FORMAT: u32 = 2;
 /// The name of the engine's setting for the hash tag.
 pub(crate) const SETTING: &str = "hash_tag";
@@ -49,11 +51,11 @@ pub(crate) fn record_text(cluster: &Cluster, tag: Option<&str>) -> String {
         hash: hash(cluster).to_owned(),
         hash_tag: tag.map(str::to_owned),
     };
-    // A number and strings always serialise.
+    // Ignoring the error is safe, because a number and strings always serialise.
     serde_json::to_string(&placement).unwrap_or_default()
 }
 
-/// The engine's settings: those of the spec, and the ring's tag.
+/// The engine's settings from the spec, with the ring's hash tag added.
 pub(crate) fn engine_settings(cluster: &Cluster, ring: &Ring<'_>) -> EngineSettings {
     let mut engine = cluster.engine.clone();
     if let Some(tag) = &ring.tokens.hash_tag {
@@ -62,8 +64,8 @@ pub(crate) fn engine_settings(cluster: &Cluster, ring: &Ring<'_>) -> EngineSetti
     engine
 }
 
-/// The ring's hash tag. Also returns a wait if the spec's hash or tag would make existing keys
-/// unreachable.
+/// Returns the ring's hash tag. Also returns a reason to stop reconciling if the spec's hash
+/// function or hash tag would make existing keys unreachable.
 pub(crate) fn resolve(
     cluster: &Cluster,
     observed: &Observed,
@@ -71,7 +73,8 @@ pub(crate) fn resolve(
 ) -> (Option<String>, Option<Wait>) {
     let declared = declared(cluster).cloned();
     if cluster.begins_with_backup() && recreated_ring::ignores_old_record(cluster, observed) {
-        // The restore records the backup's tag once it has read the manifest.
+        // Use the spec's tag for now. The restore records the backup's own tag once it has read the
+        // backup's manifest.
         return (declared, None);
     }
     let (tag, recorded_hash) = match read_placement(cluster, observed) {
@@ -90,8 +93,9 @@ pub(crate) fn resolve(
     }
 }
 
-/// The tag of a ring that begins empty: the tag of a linked ring, or the default. Netflix's engine
-/// gets no tag, because it crashes on a write to a key with an empty tag.
+/// The hash tag of a ring that starts empty: the tag of a linked ring in another datacenter, or
+/// else the default. A ring that runs Netflix's original Dynomite gets no tag, because that engine
+/// crashes on a write to a key with an empty tag.
 fn by_default(cluster: &Cluster, observed: &Observed) -> Option<String> {
     let is_ours = runs_our_engine(&cluster.spec, &cluster.defaults);
     let tag = sources::offered_hash_tag(cluster, observed).unwrap_or(DEFAULT_TAG);
@@ -113,7 +117,8 @@ fn read_placement(
     Err(tokens::unreadable(cluster, &why))
 }
 
-/// The tag on a claim or in the status, for a ring that has lost its record.
+/// The hash tag as noted on a volume claim or in the status, for a ring that has lost the ConfigMap
+/// with its tokens.
 fn marked(cluster: &Cluster, observed: &Observed) -> Option<String> {
     let claimed = observed.claims.values().find_map(on_claim);
     claimed.or(cluster.status_hash_tag.as_ref()).cloned()
@@ -145,7 +150,7 @@ mod tests {
     use super::*;
     use crate::fake_cluster::{FakeCluster, resource};
 
-    /// The tags in the nodes' documents.
+    /// The hash tags that the operator has sent to the nodes.
     fn tags(world: &FakeCluster) -> BTreeSet<Option<&str>> {
         let documents = world
             .lives
@@ -173,7 +178,8 @@ mod tests {
         tag
     }
 
-    /// A settled ring in the state left by a release that did not record hash tags.
+    /// A fully reconciled ring, as an older release would have left it that did not record hash
+    /// tags.
     fn of_format_1() -> FakeCluster {
         let mut world = FakeCluster::settled(3, 2);
         for map in world.observed.config_maps.values_mut() {

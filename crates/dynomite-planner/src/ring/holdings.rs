@@ -1,6 +1,7 @@
-//! Works out which replica of a token has which writes, in classical (leaderless) replication. Each
-//! coordinator numbers its writes, and each replica reports the numbers that it has received. An
-//! *incarnation* is one run of a coordinator's engine.
+//! Works out which replica of a token has which writes, in classical (leaderless) replication. The
+//! *coordinator* of a write is the node that received it from the client. Each coordinator numbers
+//! its writes, and each replica reports the numbers that it has received. An *incarnation* is one
+//! run of a coordinator's engine.
 //!
 //! ```text
 //! a node has a gap in a coordinator's sequence numbers  -> missed
@@ -23,18 +24,21 @@ use crate::helpers::digest;
 use crate::observed::pod_status::may_run;
 use crate::spec::Cluster;
 
-/// How long a coordinator must be disconnected before its last received write counts as its final
-/// write. An engine that restarts reconnects within this time.
+/// How long a coordinator must be disconnected from a replica before the replica is assumed to get
+/// no more writes from it. An engine that restarts reconnects within this time.
 const COORDINATOR_TIMEOUT_SECONDS: u64 = 5;
-/// How far the reported ages of a proof and of a connection may differ.
+/// The margin of error when two reported ages are compared, such as the age of a proof and the time
+/// since a connection closed.
 const AGE_MARGIN_SECONDS: u64 = 2;
 
-/// The replicas of one token, as input for the data-loss check in `gate`.
+/// Which replica of one token has which writes. This is the input for the data-loss check in
+/// `gate`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Holdings {
     pub(crate) names: Vec<String>,
     pub(crate) replicas: Vec<Replica>,
-    /// The writes that one replica has and another lacks. Empty for a token with one order.
+    /// The writes that one replica has and another is missing. Empty for a token with leader-based
+    /// replication.
     pub(crate) writes: Vec<Writes>,
     /// The index of the reference replica, which the other replicas copy; `None` if no replica
     /// reports sequence numbers.
@@ -42,9 +46,10 @@ pub(crate) struct Holdings {
     /// A digest of the writes that the reference replica has missed. It changes when another write
     /// is missed, but not when a node warms up again.
     pub(crate) gaps: String,
-    /// Pairs of a replica's index and a running coordinator that is not connected to that replica.
+    /// Broken connections. Each pair is the index of a replica, and the name of a running node
+    /// whose writes cannot reach that replica.
     pub(super) cut_off: Vec<(usize, String)>,
-    /// Whether every replica is connected to an engine that the operator cannot reach.
+    /// Whether every replica has an open connection from an engine that the operator cannot reach.
     pub(crate) hear_silent_engine: bool,
 }
 
@@ -56,17 +61,19 @@ struct Numbered<'a> {
 }
 
 impl<'a> Numbered<'a> {
-    /// Includes a node that was told to warm up again. It keeps its proof until it has left the
-    /// Services, and must count as behind until then.
+    /// Returns the node's sequence numbers, if it has a proof. That includes a node that was told
+    /// to warm up again. Such a node keeps its proof until it has left the Services, and must count
+    /// as behind until then.
     fn of(node: &Node<'a>) -> Option<Self> {
         let report = node.heard().filter(|_| node.has_proof())?;
         let received = node.engine()?.received.as_ref()?;
         (!node.terminating()).then_some(Self { report, received })
     }
 
-    /// Whether this node's proof dates from before the coordinator disconnected, and engines still
-    /// remember that coordinator. A node that warmed up later may have the coordinator's writes in
-    /// its copy without having their sequence numbers.
+    /// Whether this node already had its proof when the coordinator `source` (a node that sent it
+    /// writes) disconnected, and the disconnection is recent enough that engines still remember it.
+    /// Only then do the node's sequence numbers show which of those writes it has. A node that
+    /// warmed up later may have copied the writes without their numbers.
     fn has_outlived(&self, source: &Source) -> bool {
         let Some(closed) = source.closed_seconds else {
             return true;
@@ -79,7 +86,8 @@ impl<'a> Numbered<'a> {
 }
 
 impl Holdings {
-    /// Describes the replicas. [`Self::count`] adds their writes.
+    /// Lists a token's replicas, with whether each votes and is in the spec. [`Self::count`] then
+    /// adds which writes each replica has.
     pub(super) fn of(cluster: &Cluster, nodes: &[&Node<'_>]) -> Self {
         // Only proven nodes are asked which racks vote, because an unproven node may have an
         // outdated list on its volume. An empty list means that every rack votes.
@@ -102,7 +110,8 @@ impl Holdings {
         }
     }
 
-    /// Adds the writes of a classical token.
+    /// Fills in which replica has which writes, for a token with classical (leaderless)
+    /// replication. Also chooses the reference, the replica that the others should copy.
     pub(super) fn count<'a>(&mut self, nodes: &[&Node<'a>], coordinators: &Coordinators) {
         // Use approximate sequence numbers only if no voting replica has exact ones. Exact numbers
         // of a non-voting rack are not enough, because it may have missed writes that a quorum
@@ -157,19 +166,21 @@ impl Holdings {
                 candidates.retain(|x| is_good(*x));
             }
         };
-        // Avoid a partial copy as the reference, because a comparison does not add the missing keys
-        // to it.
+        // Do not let the other replicas copy a replica whose own copy is only partial, because a
+        // comparison of keys would not add its missing keys.
         prefer(&|x| !nodes[x].is_partial());
         prefer(&|x| !self.lacks_repairs(nodes, x));
-        // One replica may be the only one that knows of a commit, although a quorum has acknowledged it.
+        // Prefer a replica that has the end of the replicated log from when the token last had a
+        // leader. One replica may be the only one that knows of a commit, although a quorum has
+        // acknowledged the write.
         prefer(&|x| {
             let lacks = |own: Numbered<'_>| {
                 known().any(|it| own.received.lacks_end_of_order(it.received).is_some())
             };
             !all[x].is_some_and(lacks)
         });
-        // Prefer voting replicas: of two replicas with equal sequence numbers, only the voting one
-        // has the repairs of a comparison.
+        // Prefer voting replicas, because a comparison of keys repairs only those. So of two
+        // replicas with equal sequence numbers, the voting one may have better data.
         candidates.sort_by_key(|x| (!self.replicas[*x].votes, &nodes[*x].rack.name));
         self.reference = gate::reference(&self.replicas, &self.writes, candidates.into_iter());
         if let Some((x, reference)) = self.reference.and_then(|x| Some((x, all[x]?))) {
@@ -187,28 +198,29 @@ impl Holdings {
         });
     }
 
-    /// Whether a comparison has repaired the voting replicas without including this replica.
+    /// Whether a comparison of keys has repaired the voting replicas without including replica `x`.
     /// Sequence numbers do not show such repairs.
     pub(super) fn lacks_repairs(&self, nodes: &[&Node<'_>], x: usize) -> bool {
         if self.replicas[x].votes || !nodes[x].has_proof() {
             return false;
         }
-        // Each node has its own clock, so only ages can be compared.
+        // Compare ages and not timestamps, because each node has its own clock.
         let age = |node: &Node<'_>, time: Option<Timestamp>| {
             u64::try_from(node.heard()?.at.duration_since(time?).as_secs()).ok()
         };
         let proven = age(nodes[x], nodes[x].heard().and_then(|it| it.proof.since));
         let mut repaired = nodes.iter().filter_map(|node| {
-            // A running round counts too, because it repairs keys from its start. Otherwise each
-            // new round would change the reference again.
+            // Count a comparison that is still running too, because it repairs keys from its start.
+            // Otherwise each new comparison would change which replica is chosen for the others to
+            // copy.
             let round = last_round(node).filter(|it| basis(it).is_some())?;
             round.finished_at.map_or(Some(0), |it| age(node, Some(it)))
         });
         repaired.any(|repaired| proven.is_none_or(|it| it + AGE_MARGIN_SECONDS > repaired))
     }
 
-    /// The proof times of the replicas with approximate sequence numbers, if those replicas alone
-    /// could have formed the quorum for a write.
+    /// When each replica with approximate (inexact) sequence numbers got its proof. Returns `None`
+    /// unless those replicas alone could have formed the quorum for a write.
     fn approximate_quorum(&self, nodes: &[&Node<'_>]) -> Option<Vec<Option<Timestamp>>> {
         let since = |it: &&Node<'_>| it.heard().filter(|_| it.is_approximate())?.proof.since;
         let proofs: Vec<_> = nodes.iter().map(since).collect();
@@ -217,7 +229,8 @@ impl Holdings {
         gate::may_be_of_quorum(&self.replicas, &holds).then_some(proofs)
     }
 
-    /// Counts the writes for which `matters` accepts the list of each replica's [`Hold`].
+    /// Counts the writes that `matters` selects. `matters` gets one [`Hold`] for each replica,
+    /// which says whether that replica has the writes.
     pub(crate) fn sum(&self, matters: impl Fn(&[Hold]) -> bool) -> u64 {
         let writes = self.writes.iter().filter(|it| matters(&it.holds));
         writes.fold(0, |sum, it| sum.saturating_add(it.count))
@@ -234,8 +247,9 @@ impl Holdings {
             })
     }
 
-    /// Whether copying this replica is as good as copying the reference. It is not for a non-voting
-    /// rack that is being removed, because the last comparison may have skipped that rack.
+    /// Whether copying this replica is as good as copying the reference (the replica with which the
+    /// fewest writes are lost). It is not if this replica's rack does not vote and is being
+    /// removed, because the last comparison of keys may have skipped that rack.
     pub(crate) fn is_like_reference(&self, name: &str) -> bool {
         let x = self.names.iter().position(|it| it == name);
         x.zip(self.reference).is_none_or(|(x, reference)| {
@@ -245,7 +259,8 @@ impl Holdings {
         })
     }
 
-    /// Whether even the reference replica has missed writes that a quorum may have acknowledged.
+    /// Whether even the best replica, the reference, has missed writes that a quorum may have
+    /// acknowledged.
     pub(super) fn is_scattered(&self) -> bool {
         self.reference
             .is_some_and(|x| self.has_missed_quorum(&self.names[x]))
@@ -274,11 +289,12 @@ fn is_silent(source: &Source, seconds: u64) -> bool {
     source.closed_seconds.is_some_and(|it| it >= seconds)
 }
 
-/// The engines that coordinate writes now.
+/// The running engines, each of which may be sending its clients' writes to the replicas.
 pub(super) struct Coordinators {
-    /// The node's name and the engine's uptime in seconds, by incarnation.
+    /// For each running engine, by the ID of its current run (its incarnation), the node's name and
+    /// the engine's uptime in seconds.
     live: BTreeMap<String, (String, u64)>,
-    /// An incarnation that is not in `live` counts as terminated once it has been disconnected for
+    /// An engine run that is not in `live` counts as terminated once it has been disconnected for
     /// this many seconds.
     ended_after: u64,
 }
@@ -308,8 +324,8 @@ impl Coordinators {
         }
     }
 
-    /// Whether `replica` has the coordinator's write `number`, which the replicas in `holders`
-    /// have.
+    /// Whether `replica` has the write with this sequence `number` from the engine run
+    /// `incarnation`. `holders` are the replicas that are known to have the write.
     fn hold(
         &self,
         incarnation: &str,
@@ -329,7 +345,8 @@ impl Coordinators {
             Some(own) if number <= own.last => Hold::Missed,
             Some(own) if own.closed_seconds.is_none() => Hold::Coming,
             Some(own) if !is_silent(own, COORDINATOR_TIMEOUT_SECONDS) => Hold::InDoubt,
-            // The replica has forgotten that coordinator, and is not known to lack anything.
+            // Do not count the write as missed. The replica has no record of the engine that sent
+            // it, and nothing shows that the replica should have one.
             None if witnesses.peek().is_none() => Hold::Coming,
             _ if self.live.contains_key(incarnation) => Hold::InDoubt,
             _ if witnesses.any(|(_, it)| is_silent(it, self.ended_after)) => Hold::Missed,
@@ -337,8 +354,9 @@ impl Coordinators {
         }
     }
 
-    /// The node of a running coordinator that is not connected to a replica, although it has had
-    /// time to connect. `own` is the replica's record of that coordinator.
+    /// If the engine run `incarnation` is alive but not connected to a replica, although it has had
+    /// time to connect, returns the name of that engine's node. `own` is what the replica reports
+    /// about that engine.
     fn unheard(&self, incarnation: &str, own: Option<&Source>) -> Option<&str> {
         let (node, age) = self.live.get(incarnation)?;
         let lasts = *age >= COORDINATOR_TIMEOUT_SECONDS

@@ -1,4 +1,5 @@
-//! Decides whether a pod's machine is down, even without permission to read Kubernetes nodes.
+//! Decides whether the Kubernetes node of a pod is down, even if the operator has no permission to
+//! read Kubernetes nodes.
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 
@@ -14,15 +15,16 @@ pub(super) fn host_is_down(pod: &Pod, observed: &Observed) -> bool {
                 .get(name)
                 .is_none_or(|host| host.not_ready || host.out_of_service)
         }),
-        // A namespaced operator cannot read Kubernetes nodes. But when a kubelet is unreachable,
-        // Kubernetes sets its pods' `Ready` to false and leaves `ContainersReady` as it was.
+        // Infer it from the pod, because a namespaced operator cannot read Kubernetes nodes. When a
+        // kubelet is unreachable, Kubernetes sets its pods' `Ready` to false but leaves
+        // `ContainersReady` true.
         None => pod_status::is(pod, "ContainersReady"),
     };
     is_down && !pod_status::is(pod, "Ready")
 }
 
-/// Why a pod is unreachable, if Kubernetes knows. A machine that is down is checked first, because
-/// the status and the Events of its pods are outdated.
+/// Why a pod is unreachable, if Kubernetes knows. This checks first whether the pod's Kubernetes
+/// node is down, because the pod's status and Events are outdated in that case.
 pub(super) fn silence(
     pod: &Pod,
     claim: Option<&PersistentVolumeClaim>,

@@ -1,9 +1,10 @@
 //! Finds the nodes that are behind (they have missed writes), cut off (by a partition) or in doubt
-//! (they may have missed writes). `holdings` decides this for a classical token, and `standing` for
-//! a token with a leader.
+//! (they may have missed writes). The module `holdings` decides this for a token with classical
+//! (leaderless) replication, and `standing` for a token with a leader.
 //!
-//! Only proven nodes are compared. A missing fact never makes a node count as behind, because the
-//! repair, a *renewal*, takes the node out of service to copy a replica.
+//! Only proven nodes are compared. If information is missing, a node never counts as behind,
+//! because the fix is costly: the node leaves service to copy a replica. That fix is called a
+//! *renewal*.
 //!
 //! After a partition, one replica is chosen as the *reference* that the others copy, even if no
 //! replica has all writes.
@@ -18,15 +19,16 @@ use super::{Node, rejection};
 use crate::gate::Hold;
 use crate::spec::Cluster;
 
-/// The phrase that marks a copy instruction for a node that has missed no write. The node repeats
-/// the instruction's text in its finding.
+/// A phrase in the reason with which the operator tells a node to copy a replica, if the node has
+/// missed no write. The node repeats that reason in its report, where `is_planned_copy` looks for
+/// the phrase.
 const NO_WRITE_MISSING: &str = "no write is missing";
-/// The phrase that marks a copy instruction for a node whose data predates joining the home, or a
-/// restore of the home.
+/// The corresponding phrase for a node that must copy because its ring has just joined a home, or
+/// because the home was restored from a backup.
 const JOINS_HOME: &str = "has joined a home";
 
-/// Whether a node's message is about a routine copy, which a switch to leaders or joining a home
-/// always needs. Its Event is then not a warning.
+/// Whether a node's message is about a routine full copy. Such a copy is always needed when a ring
+/// switches to leader-based replication or joins a home, so its Event is not a warning.
 pub fn is_planned_copy(message: &str) -> bool {
     message.contains(NO_WRITE_MISSING) || message.contains(JOINS_HOME)
 }
@@ -37,12 +39,13 @@ pub struct SyncState {
     behind: BTreeMap<String, Behind>,
     cut_off: BTreeMap<String, String>,
     holdings: BTreeMap<Token, Holdings>,
-    /// Pairs of a node and a replica that may have more writes, for example because the node has
-    /// just lost its connection to a coordinator.
+    /// Pairs of a node and a replica that may have more writes than that node. For example, the
+    /// node has just lost its connection to another node that was sending it writes.
     unsure: BTreeSet<(String, String)>,
     /// Nodes with an engine that does not number its writes.
     unnumbered: BTreeSet<String>,
-    /// The proven nodes of tokens with one order, and whether each should be avoided as a donor.
+    /// The proven nodes of tokens with leader-based replication, and whether each node should be
+    /// avoided as a donor.
     ordered: BTreeMap<String, bool>,
 }
 
@@ -52,16 +55,18 @@ pub struct SyncState {
 pub struct Behind {
     /// The replica that the node must copy; empty if it must copy the home datacenter.
     pub reference: String,
-    /// A lower bound on the number of writes that the node has missed; 0 if it is behind only
-    /// because its proof is older than the data that a recovery accepted.
+    /// A lower bound on the number of writes that the node has missed. It is 0 if the node is
+    /// behind only because its token has since recovered from an outage with another replica's
+    /// data.
     pub lacks: u64,
     /// How many writes the node has that its reference does not have. They are lost when the node
     /// copies the reference.
     pub drops: u64,
     /// Whether the node has missed no write, but had different data from its leader when the token
-    /// switched to one order.
+    /// switched to leader-based replication.
     pub other_base: bool,
-    /// Whether the node's data predates joining the home, or a restore of the home.
+    /// Whether the node's data is from before its ring joined the home, or from before the home was
+    /// restored from a backup.
     pub joins: bool,
     /// Whether a comparison found keys in which the node differs from the majority.
     pub outvoted: bool,
@@ -70,7 +75,8 @@ pub struct Behind {
 }
 
 impl Behind {
-    /// A node that cannot resume from the home's log.
+    /// Describes a node in a follower datacenter that cannot resume from the home's log, and so
+    /// must copy the home.
     pub(super) fn home(joins: bool) -> Self {
         Self {
             lacks: 1,
@@ -83,13 +89,13 @@ impl Behind {
         self.reference.is_empty()
     }
 
-    /// Whether this is a normal state for a healthy ring, for example when it switches to one order
-    /// or joins a home.
+    /// Whether the node needs a copy for a reason that is normal in a healthy ring, for example
+    /// because the ring switches to leader-based replication or joins a home.
     pub(crate) fn is_routine(&self) -> bool {
         self.rejection.is_none() && (self.other_base || self.is_behind_home())
     }
 
-    /// A message that says how the node differs from its reference.
+    /// A message that says why the node must copy another replica.
     pub(crate) fn describe(&self, node: &str) -> String {
         let reference = &self.reference;
         if let Some(rejection) = &self.rejection {
@@ -113,7 +119,7 @@ impl Behind {
 }
 
 impl SyncState {
-    /// Compares the proven replicas of each token.
+    /// Compares the proven replicas of each token, to find those that have missed writes.
     pub(crate) fn new(cluster: &Cluster, nodes: &[Node<'_>]) -> Self {
         let mut sync = Self::default();
         let coordinators = Coordinators::new(cluster, nodes);
@@ -140,7 +146,8 @@ impl SyncState {
         sync
     }
 
-    /// Records the results of `standing` for a token with one order.
+    /// Records which replicas of a token with a leader are behind, cut off or in doubt, as
+    /// `standing::judge` has classified them.
     fn adopt(&mut self, judged: &[Judged<'_>]) {
         for own in judged {
             let name = || own.node.to_owned();
@@ -160,10 +167,11 @@ impl SyncState {
         }
     }
 
-    /// Finds replicas that were cut off while a recovery accepted other data for their token.
-    /// Sequence numbers do not reveal every such case: an engine may not number its writes, or the
-    /// data may predate the numbers. If the numbers have found a problem, they take priority,
-    /// because they may show that the replica with the older proof has all writes.
+    /// Marks as behind each replica that was partitioned off while its token recovered from an
+    /// outage with another replica's data. The writes' sequence numbers do not reveal every such
+    /// case: an engine may not number its writes, or the data may predate the numbers. If the
+    /// sequence numbers have already revealed a problem, this function does nothing, because they
+    /// may show that the partitioned replica has all writes.
     fn find_superseded(&mut self, nodes: &[Node<'_>], token: Token) {
         let proven = nodes
             .iter()
@@ -182,7 +190,7 @@ impl SyncState {
         };
         let accepted = newest.proof.accepted;
         for (name, report) in reports {
-            // A sidecar that reports no features is too old to report `accepted`.
+            // Skip a sidecar that reports no features, because it is too old to report `accepted`.
             let is_older = report.proof.accepted < accepted && report.proof.since < accepted;
             if is_older && !report.features.is_empty() {
                 let behind = Behind {
@@ -220,12 +228,14 @@ impl SyncState {
         })
     }
 
-    /// The coordinator that reaches a node's replicas but not the node.
+    /// If a node is partitioned off, the name of a node whose writes reach its replicas but not the
+    /// node itself.
     pub fn cut_off_from(&self, node: &str) -> Option<&str> {
         self.cut_off.get(node).map(String::as_str)
     }
 
-    /// All nodes that are cut off from a coordinator, with that coordinator.
+    /// All nodes that are partitioned off, each with the name of a node whose writes do not reach
+    /// it.
     pub fn all_cut_off(&self) -> impl Iterator<Item = (&String, &String)> {
         self.cut_off.iter()
     }
@@ -235,24 +245,26 @@ impl SyncState {
         self.unsure.contains(&(node.to_owned(), other.to_owned()))
     }
 
-    /// A node that may lack writes, and the replica that has them.
+    /// Finds a node that may be missing writes. Returns its name, and the name of the replica that
+    /// has those writes.
     pub fn in_doubt(&self) -> Option<(&str, &str)> {
         let (node, other) = self.unsure.first()?;
         Some((node, other))
     }
 
-    /// Whether a node is proven, and its token has one order.
+    /// Whether a node is proven, and its token uses leader-based replication.
     pub(crate) fn is_ordered(&self, node: &str) -> bool {
         self.ordered.contains_key(node)
     }
 
-    /// Whether a node of a token with one order is not known to be in sync with its leader.
+    /// Whether a node's token has leader-based replication, and the node is not known to be in sync
+    /// with its leader.
     pub(crate) fn trails(&self, node: &str) -> bool {
         self.is_ordered(node) && self.unsure.iter().any(|(unsure, _)| unsure == node)
     }
 
-    /// Whether to avoid this node as a donor: a copy of it may miss writes, or would have to be
-    /// replaced by another copy.
+    /// Whether to avoid this node as a donor. A node that copied it might miss writes, or would
+    /// soon have to copy another replica.
     pub(crate) fn is_poor_donor(&self, node: &str) -> bool {
         let in_order = self.ordered.get(node).copied();
         in_order.unwrap_or_else(|| self.cut_off.contains_key(node))

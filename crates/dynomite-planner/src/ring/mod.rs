@@ -1,14 +1,20 @@
-//! The observed ring: each declared node with its pod, claim and report.
+//! Builds the operator's view of a ring: each node in the spec, joined with its pod, its volume
+//! claim and its sidecar's report.
 //!
-//! `holdings`, `standing` and `missed_writes` work out which nodes are behind their replicas, and
-//! which replica they must copy. `comparisons` tracks whether their keys were repaired.
-//! `quorum_racks` decides which racks count for a quorum, and `machine` which machines are down.
-//! `handover` checks whether the ring can do without removed racks. `votes` decides which replicas
-//! count for a majority in one order, and `features` which nodes run an older release. `modules`
-//! decides which modules new pods get.
+//! The submodules derive further state from that. Nothing here plans an action.
 //!
-//! `tokens`, `hash_tag`, `rescale`, `databases` and `access` read the ring's records. `write_order`,
-//! `durability`, `home` and `remotes` say how its writes are replicated. Nothing here plans an action.
+//! - `holdings`, `standing`, `missed_writes`: which nodes have missed writes, and which replica
+//!   they must copy
+//! - `comparisons`: whether the replicas' keys have been compared and repaired
+//! - `quorum_racks`: which racks count for a quorum
+//! - `votes`: which replicas count for a majority in leader-based replication
+//! - `handover`: whether the ring can do without the racks that were removed from the spec
+//! - `machine`: which Kubernetes nodes are down
+//! - `features`: which nodes run an older release
+//! - `modules`: which Redis modules new pods get
+//! - `tokens`, `hash_tag`, `rescale`, `databases`, `access`: the state that the operator has saved
+//!   in the ring's ConfigMap and Secrets
+//! - `write_order`, `durability`, `home`, `remotes`: how the ring's writes are replicated
 
 pub(crate) mod access;
 mod added_containers;
@@ -70,7 +76,8 @@ use tokens::Tokens;
 pub use readiness::POD_TERMINATES;
 pub(crate) use readiness::without_hasty_advice;
 
-/// A ring: all declared nodes, rack by rack, in order of their ordinals.
+/// The operator's view of a ring. `nodes` has all nodes in the spec, rack by rack, in order of
+/// their ordinals.
 pub struct Ring<'a> {
     pub nodes: Vec<Node<'a>>,
     /// The *leaving* nodes: those of racks that were removed from the spec and still have pods.
@@ -79,7 +86,7 @@ pub struct Ring<'a> {
     /// Nodes of removed racks whose pods are being recreated. Their volumes may have writes that
     /// the other racks do not have.
     returning: Vec<Node<'a>>,
-    /// The tokens, and any conflict between their records.
+    /// The ring's tokens, and any conflict between the places where they are recorded.
     pub tokens: Tokens,
     /// Since when the ring has served, if it has.
     pub served_since: Option<Timestamp>,
@@ -96,14 +103,15 @@ pub struct Ring<'a> {
 pub struct Node<'a> {
     pub name: String,
     pub rack: Cow<'a, DeclaredRack>,
-    /// Its number within the rack.
+    /// The node's index within its rack, which is its pod's `StatefulSet` ordinal.
     pub ordinal: usize,
     pub token: Token,
     pub host: String,
     pub set: Option<&'a StatefulSet>,
     pub pod: Option<&'a Pod>,
     pub claim: Option<&'a PersistentVolumeClaim>,
-    /// Its report, or why there is none. A report of another pod with the same name does not count.
+    /// The sidecar's report, or why there is none. A report from another pod with the same name
+    /// does not count.
     pub report: Result<&'a NodeReport, String>,
     /// The external cause that keeps its pod from running.
     pub blocker: Option<Blocker>,
@@ -162,7 +170,7 @@ impl<'a> Ring<'a> {
         self.nodes.iter().chain(&self.leaving)
     }
 
-    /// The declared node with this name.
+    /// The node with this name, if its rack is in the spec.
     pub(crate) fn node(&self, name: &str) -> Option<&Node<'a>> {
         self.nodes.iter().find(|node| node.name == name)
     }
@@ -177,7 +185,7 @@ impl<'a> Ring<'a> {
     }
 
     /// Like [`Ring::holders`], plus the nodes of removed racks whose pods are being recreated. The
-    /// order matches the token's [holdings](SyncState::holdings).
+    /// nodes are in the same order as in [`SyncState::holdings`], so the indexes match.
     pub(crate) fn replicas_with_returning(&self, token: Token) -> impl Iterator<Item = &Node<'a>> {
         let nodes = self.nodes.iter().chain(self.leaving_with_returning());
         nodes.filter(move |node| node.token == token)
@@ -280,8 +288,8 @@ impl<'a> Node<'a> {
         self.has_proof() && (is_after_crash || self.is_partial())
     }
 
-    /// Whether the node lost its data, and its new copy may miss writes that it had acknowledged
-    /// before.
+    /// Whether the node has lost its data and has copied a donor since, but may still be missing
+    /// writes that it had acknowledged before the loss.
     pub(crate) fn is_partial(&self) -> bool {
         self.heard().is_some_and(|it| it.proof.is_partial)
     }
@@ -303,13 +311,13 @@ impl<'a> Node<'a> {
         self.heard()?.engine.as_ref()
     }
 
-    /// The node's report on replica comparisons; `None` if the node is unreachable or too old to
-    /// compare.
+    /// The node's report on the comparison of keys between replicas; `None` if the node is
+    /// unreachable or too old to compare.
     pub(crate) fn comparison(&self) -> Option<&'a CompareReport> {
         self.heard()?.compare.as_ref()
     }
 
-    /// The node's summary of its current desired document.
+    /// The node's summary of the desired state that it last received from the operator.
     pub(crate) fn document(&self) -> Option<&'a DesiredMark> {
         self.heard()?.desired.as_ref()
     }
@@ -323,7 +331,7 @@ impl<'a> Node<'a> {
         self.pod?.spec.as_ref()
     }
 
-    /// The pod that its `StatefulSet` would create now.
+    /// The spec of the pod that the node's `StatefulSet` would create now.
     pub(crate) fn template(&self) -> Option<&'a PodSpec> {
         pod_status::template(self.set?)
     }
@@ -338,7 +346,7 @@ impl<'a> Node<'a> {
         uid.unwrap_or_default()
     }
 
-    /// How another node reaches this one to copy it, or to compare with it.
+    /// The address at which another node can copy this node's data, or compare keys with it.
     pub(crate) fn as_donor(&self) -> Donor {
         Donor {
             name: self.name.clone(),
@@ -349,7 +357,7 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// The node as the engines of its datacenter see it.
+    /// This node's entry in the peer list of the engines in its datacenter.
     pub(crate) fn as_peer(&self, cluster: &Cluster, address: Option<&str>) -> Peer {
         Peer {
             host: self.host.clone(),
@@ -367,7 +375,7 @@ impl<'a> Node<'a> {
         status.pod_ip.as_deref().filter(|ip| !ip.is_empty())
     }
 
-    /// Its address, unless its pod is terminating.
+    /// The pod's address, unless the pod is terminating.
     pub(crate) fn live_address(&self) -> Option<&str> {
         self.address().filter(|_| !self.terminating())
     }
@@ -377,8 +385,9 @@ impl<'a> Node<'a> {
         self.set.is_some() && self.blocker.is_none() && self.silence.is_none() && !self.host_is_down
     }
 
-    /// Whether the node was held (kept out of service) when it became unreachable. A hold survives
-    /// a restart of the sidecar.
+    /// Whether the node is unreachable, and had been told to stay out of service before that. It is
+    /// then assumed to be still out of service, because the instruction survives a restart of the
+    /// sidecar.
     pub(crate) fn is_held_unheard(&self, cluster: &Cluster) -> bool {
         let was_held = cluster.status_held.iter().any(|uid| uid == self.pod_uid());
         was_held && self.report.is_err() && !self.pod_ready() && self.is_on_its_way()
@@ -389,7 +398,7 @@ impl<'a> Node<'a> {
             .is_some_and(|pod| pod.metadata.deletion_timestamp.is_some())
     }
 
-    /// Whether Kubernetes counts the pod among the endpoints.
+    /// Whether the pod is Ready and not terminating, so that it is an endpoint of the Services.
     pub fn pod_ready(&self) -> bool {
         !self.terminating() && self.pod.is_some_and(|pod| pod_status::is(pod, "Ready"))
     }
@@ -417,8 +426,8 @@ impl<'a> Node<'a> {
         self.pod_ready() && self.proven() && self.heard().is_some_and(|report| report.ready)
     }
 
-    /// Whether the node is ready, or is unreachable but has a ready pod. The readiness of added
-    /// containers is ignored.
+    /// Whether the node may be serving: it is ready, or the operator cannot reach it but its pod is
+    /// ready. Containers that a user or a service mesh has added to the pod are ignored.
     pub fn may_serve(&self) -> bool {
         self.ready()
             || self.kept_out_by().is_some()
@@ -451,8 +460,8 @@ impl<'a> Node<'a> {
         )
     }
 
-    /// Whether the store may hold proven data. An unreachable pod that is running may hold it. A
-    /// terminating pod is about to lose its proof.
+    /// Whether the node may have a proof. An unreachable pod counts if it is running. It does not
+    /// count if it is terminating, because it is about to lose its proof.
     pub fn may_be_proven(&self) -> bool {
         match &self.report {
             Ok(report) => report.proof.kind != ProofKind::Unproven,
@@ -460,7 +469,8 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// Whether a container waits while something outside the ring keeps the pod from running.
+    /// Whether this container has not started, and an external cause, such as a failed image pull,
+    /// keeps the pod from running.
     pub fn cannot_start(&self, container: &str) -> bool {
         self.blocker.is_some() && self.is_waiting(container)
     }
@@ -480,8 +490,8 @@ impl<'a> Node<'a> {
                 && (self.cannot_start("dynomite") || self.finds(&[FINDING_ENGINE_CRASHING]))
     }
 
-    /// Why the operator cannot tell which writes the node has, if it may have writes that its
-    /// replicas do not have. `None` for a terminating pod.
+    /// If the node may have writes that its replicas do not have, but the operator cannot find out
+    /// which, returns the reason. `None` for a terminating pod.
     pub fn in_doubt(&self) -> Option<&str> {
         if self.terminating() {
             return None;
@@ -514,7 +524,8 @@ impl<'a> Node<'a> {
         self.is_full() || self.finds(&[FINDING_STORE_CANNOT_SAVE, FINDING_VOLUME_FULL])
     }
 
-    /// Whether the volumes of its token are so full that writes which add data are refused.
+    /// Whether the volumes of the node's token are so full that the node refuses writes which add
+    /// data.
     pub(crate) fn refuses_growth(&self) -> bool {
         self.finds(&[FINDING_VOLUME_FULL])
     }
@@ -523,7 +534,8 @@ impl<'a> Node<'a> {
         self.report.iter().any(|it| it.has_unreliable_files())
     }
 
-    /// Whether the node has begun to replace its data with a copy, and fails to load that copy.
+    /// Whether the node has begun to replace its data with a donor's copy, but fails to load that
+    /// copy.
     pub(crate) fn cannot_take_copy(&self) -> bool {
         self.heard()
             .is_some_and(|it| it.reason == REASON_COPY_NOT_TAKEN)
@@ -547,9 +559,9 @@ impl<'a> Node<'a> {
         findings.any(|finding| reasons.contains(&finding.reason.as_str()))
     }
 
-    /// Whether the node was told to stay out of service, for another reason than waiting for a new
-    /// ring to start serving. Its pod must not be replaced, because a new pod would forget the
-    /// hold.
+    /// Whether the node was told to stay out of service, for example during a restore. Waiting for
+    /// a new ring to start serving does not count. The pod of such a node must not be replaced,
+    /// because a new pod would forget the instruction.
     pub fn held(&self) -> bool {
         self.heard()
             .is_some_and(|report| report.phase == NodePhase::Held && report.awaiting.is_none())
@@ -604,7 +616,8 @@ fn report<'a>(
         return Err("there is no pod".to_owned());
     };
     match observed.reports.get(name) {
-        // The operator requests reports only from running pods.
+        // No report means that the pod is not running, because the operator asks only running pods.
+        // So explain why it is not running.
         None => Err(pod_blockers::why_not_running(pod, claim)),
         Some(Seen::Unknown(why)) => Err(why.clone()),
         Some(Seen::Known(report)) => {

@@ -1,4 +1,5 @@
-//! Which modules new pods get: the modules in the spec, and removed modules that are still needed.
+//! Decides which Redis modules new pods get: the modules in the spec, and removed modules that are
+//! still needed.
 //!
 //! ```text
 //! the spec drops a module -> every node reports it unused -> the templates drop it -> the pods roll
@@ -7,8 +8,8 @@
 //! ```
 //!
 //! The first pod without the module becomes the leader, because the store with the fewest modules
-//! leads. From then on the module's commands fail. If a key of the module was written just before
-//! that, the module returns to the templates.
+//! leads. From then on the module's commands fail. If a client wrote a key of the module's type
+//! just before that, the operator puts the module back into the pod templates.
 
 use dynomite_protocol::store::{DATA_TYPES, Module, ModuleFile, Modules, log};
 
@@ -90,8 +91,9 @@ fn why_kept(ring: &Ring<'_>, module: Module, wanted: Modules) -> Option<String> 
     if ring.node_lacking(wanted).is_some() {
         return Some("until all nodes have the new modules".to_owned());
     }
-    // Once the roll has begun, do not wait for every node's confirmation, because some node is
-    // always restarting.
+    // Once a pod template has dropped the module, do not wait for every node to confirm that the
+    // module is unused. Some node is always restarting during the rolling restart, and cannot
+    // confirm it.
     let mut templates = ring.nodes.iter().filter_map(Node::template);
     if templates.any(|it| module_files(it).all(|it| it.module != module)) {
         return None;
@@ -113,15 +115,15 @@ impl Node<'_> {
         self.heard().is_some_and(|report| match &report.store {
             Some(store) if store.modules.has(module) => report.module_use.unused.has(module),
             Some(store) => !store.loading,
-            // If the store does not start because it cannot load a module, only a new pod helps, so
-            // do not wait for its confirmation.
+            // If the store does not start because it cannot load a module, do not wait for it to
+            // confirm that the module is unused. Only a new pod can help it.
             None => log::rejects_module(&report.store_process.last_exit, ""),
         })
     }
 }
 
 impl<'a> Ring<'a> {
-    /// A node whose pod has yet to get one of these modules.
+    /// Finds a node whose pod does not load all of these Redis modules yet.
     pub(crate) fn node_lacking(&self, modules: Modules) -> Option<&Node<'a>> {
         self.all().find(|node| {
             node.modules()

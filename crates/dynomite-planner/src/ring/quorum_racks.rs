@@ -9,11 +9,11 @@
 //!                         ^ d has all data                    ^ x, y and z can do without them
 //! ```
 //!
-//! Two majorities must always share a replica, although engines learn of a change at different
-//! times. This holds for two lists that differ by one rack, as in Raft's single-server membership
-//! changes. So the list changes by one rack at a time, and only while every engine reports the
-//! current list. The operator reads the list from the reports. It uses the list in the status only
-//! while no node with a list is reachable.
+//! Each engine has a *list* of the racks that count. Two majorities must always share a replica,
+//! although engines learn of a new list at different times. This holds for two lists that differ by
+//! one rack, as in Raft's single-server membership changes. So the list changes by one rack at a
+//! time, and only while every engine reports the current list. The operator reads the list from the
+//! nodes' reports. It uses the list in the status only while no node with a list is reachable.
 
 use std::collections::BTreeSet;
 
@@ -30,25 +30,28 @@ pub(crate) type Racks = Vec<String>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counted {
-    /// The lists that engines use or are about to use. Empty if the engines count every rack.
+    /// The lists of voting racks that engines use or are about to use. Empty if the engines count
+    /// every rack.
     pub in_use: Vec<Racks>,
-    /// The list that every node should have. `safety` removes a leaving rack from it when that is
-    /// safe. Empty if every rack counts.
+    /// The list of voting racks that every node should have. A rack that was removed from the spec
+    /// stays in it until the `safety` module allows its removal. Empty if every rack counts.
     pub wanted: Racks,
     /// Whether every engine uses `wanted`, and no other change is due.
     is_at_rest: bool,
-    /// A node with an engine that always counts every rack.
+    /// The name of a node whose engine does not support such a list, and always counts every rack.
     pub unaware: Option<String>,
 }
 
 enum ReportedList<'a> {
-    /// No engine runs there, and none will start with an old list.
+    /// No engine runs on the node, and none will start there with an old list of voting racks.
     Nothing,
-    /// An engine may be running there, or may come back, with an unknown list.
+    /// An engine may be running on the node, or may come back, and its list of voting racks is
+    /// unknown.
     Unknown,
-    /// Its engine counts every rack.
+    /// The node's engine does not support a list of voting racks, and counts every rack.
     Unaware,
-    /// The list in the node's document, and the list of its engine if that runs.
+    /// The list of voting racks that the sidecar has received, and the list that the engine uses,
+    /// if the engine runs.
     Holds(&'a [String], Option<&'a [String]>),
 }
 
@@ -65,8 +68,9 @@ impl ReportedList<'_> {
         };
         let engine = report.engine.as_ref();
         let uses = engine.map(|engine| engine.quorum_racks.as_deref());
-        // The list can keep changing while a non-voting or removed rack is down. So the list on
-        // that rack's volumes may be many changes old, and the other nodes must not go back to it.
+        // Ignore a list of voting racks that a restarted pod has read from its volume, if the pod's
+        // rack does not vote or was removed. The list can keep changing while such a rack is down.
+        // So this copy may be many changes old, and the other nodes must not go back to it.
         let is_outdated = |list: &[String]| {
             let is_from_volume = held.pod_uid != report.pod_uid;
             let is_awaited =
@@ -83,8 +87,8 @@ impl ReportedList<'_> {
     }
 }
 
-/// Whether the rack is missing from the lists of all pods that have received a list since they
-/// started.
+/// Whether the rack does not vote according to any up-to-date pod. A pod is up to date if the
+/// operator has sent it a list of voting racks since it started.
 fn is_dropped(ring: &Ring<'_>, rack: &String) -> bool {
     let mut lists = (ring.all().filter_map(Node::heard))
         .filter_map(|report| {
@@ -98,7 +102,8 @@ fn is_dropped(ring: &Ring<'_>, rack: &String) -> bool {
 }
 
 impl Counted {
-    /// Reads the lists from the nodes' reports, and decides the next list.
+    /// Reads the lists of voting racks from the nodes' reports, and decides which list the nodes
+    /// should get next.
     pub(crate) fn new(cluster: &Cluster, ring: &Ring<'_>) -> Self {
         let (mut held, mut in_use, mut unheard) = (Vec::new(), BTreeSet::new(), false);
         for node in ring.all() {
@@ -112,8 +117,8 @@ impl Counted {
                     };
                 }
                 ReportedList::Holds(document, engine) => {
-                    // An engine that has no list yet counts the racks of its peers, so its
-                    // effective list is unknown.
+                    // Treat an engine that has not got its list of voting racks yet as unknown,
+                    // because until then it counts the racks of whichever peers it knows.
                     unheard |= !document.is_empty() && engine.is_some_and(<[String]>::is_empty);
                     held.push(document);
                     in_use.extend([document].into_iter().chain(engine));
@@ -124,8 +129,8 @@ impl Counted {
         in_use.remove(&[][..]);
         let recorded = &cluster.status_quorum_racks;
         if ring.served_since.is_some() && is_new && unheard && !recorded.is_empty() {
-            // The unreachable nodes still use the recorded list, so a new node must get the same
-            // list.
+            // Use the list of voting racks from the status. The unreachable nodes still use that
+            // list, so a new node must get the same one.
             return Self {
                 in_use: vec![recorded.clone()],
                 wanted: recorded.clone(),
@@ -157,7 +162,8 @@ impl Counted {
         }
     }
 
-    /// The list without a leaving rack, if the engines can take that step now.
+    /// The list of voting racks without `rack`, which is being removed. `None` unless the engines
+    /// can safely switch to that list now.
     pub(crate) fn without(&self, cluster: &Cluster, ring: &Ring<'_>, rack: &str) -> Option<Racks> {
         let next = without(&self.wanted, rack).filter(|it| it.len() < self.wanted.len())?;
         (self.is_at_rest && keeps_writes(cluster, ring, &self.wanted, &next)).then_some(next)
@@ -185,7 +191,7 @@ impl Counted {
         longest.unwrap_or(cluster.racks.len())
     }
 
-    /// Whether a rack counts in any list that is in use.
+    /// Whether a rack is in any list of voting racks that an engine uses.
     pub(crate) fn counts(&self, rack: &str) -> bool {
         let mut lists = self.in_use.iter();
         lists.any(|list| list.iter().any(|counted| counted == rack))
@@ -197,17 +203,17 @@ impl Counted {
     }
 }
 
-/// Whether a node that is down has an old desired document on its volume. The node may restart
-/// while the operator is down, and use that document's list. So the list must not get more than one
-/// change ahead of it.
+/// Whether a node is down, and has a list of voting racks saved on its volume. The node may restart
+/// while the operator is down, and use that old list. So the other nodes' list must not get more
+/// than one change ahead of it.
 fn may_return(cluster: &Cluster, node: &Node<'_>, present: &[String]) -> bool {
     let is_declared = cluster.rack_spec(&node.rack.name).is_some();
     let is_away = node.report.is_err() && !node.pod.is_some_and(may_run);
     is_away && has_volume(node) && is_declared && present.contains(&node.rack.name)
 }
 
-/// The list that all nodes must have before the next change. If the nodes have two different lists,
-/// this is the later one.
+/// The list of voting racks that all nodes must have before the next change. If the nodes have two
+/// different lists, this is the later one.
 fn present(cluster: &Cluster, ring: &Ring<'_>, held: &[&[String]]) -> Racks {
     let lists: BTreeSet<&[String]> = held.iter().copied().filter(|l| !l.is_empty()).collect();
     let follows = |list: &&&[String]| {
@@ -229,8 +235,8 @@ fn without(list: &[String], rack: &str) -> Option<Racks> {
     Some(others.cloned().collect()).filter(|racks: &Racks| !racks.is_empty())
 }
 
-/// The list after `present`: it adds a rack that has all data, or removes a rack that has no data
-/// to lose.
+/// The list of voting racks that should follow `present`. It adds one rack that has all data, or
+/// removes one rack that has no data to lose.
 fn next(cluster: &Cluster, ring: &Ring<'_>, present: &[String]) -> Option<Racks> {
     let with = |rack: &str| {
         let racks = present.iter().map(String::as_str).chain([rack]);
@@ -252,10 +258,11 @@ fn next(cluster: &Cluster, ring: &Ring<'_>, present: &[String]) -> Option<Racks>
     without(present, present.iter().find(gone)?)
 }
 
-/// Whether an empty rack must stay in a list of odd length for now. In the shorter, even list, half
-/// of the racks overlap with every majority of that list, but may miss writes that a majority of
-/// the longer list committed. So the rack stays until the racks with data are in sync, provided
-/// that they are enough for a majority.
+/// Whether a rack without data must stay in the list of voting racks for now. This concerns lists
+/// of odd length. Once such a list is one shorter, half of its racks count as having every
+/// committed write, because they overlap with every majority. But that half may miss writes that a
+/// majority of the longer list committed. So the empty rack stays until the racks with data are in
+/// sync, provided that they are enough for a majority.
 fn awaits_majority(ring: &Ring<'_>, present: &[String]) -> bool {
     let others = || present.iter().filter(|it| !has_nothing(ring, it));
     let is_in_step = |node: &Node<'_>| {
@@ -267,8 +274,9 @@ fn awaits_majority(ring: &Ring<'_>, present: &[String]) -> bool {
         && !others().all(|rack| ring.of_rack(rack).all(is_in_step))
 }
 
-/// Whether the change from `present` to `next` is safe for a durable ring, which counts a rack for
-/// as long as it may have the only remaining copy of a write.
+/// Whether changing the voting racks from `present` to `next` is safe for a ring with durability
+/// `Disk`. Such a ring keeps a rack voting for as long as that rack may have the only remaining
+/// copy of a write.
 fn keeps_writes(cluster: &Cluster, ring: &Ring<'_>, present: &[String], next: &[String]) -> bool {
     let stays = |node: &Node<'_>| next.contains(&node.rack.name);
     let mut tokens = ring.tokens.by_ordinal.iter();
@@ -277,12 +285,13 @@ fn keeps_writes(cluster: &Cluster, ring: &Ring<'_>, present: &[String], next: &[
             .all(|it| durability::shortfall(cluster, ring, *it, present.len(), stays).is_none())
 }
 
-/// Whether every node of a declared rack holds the data.
+/// Whether every node of a rack in the spec is ready and has all writes, so that the rack may start
+/// to vote.
 fn holds_all_data(cluster: &Cluster, ring: &Ring<'_>, rack: &str) -> bool {
     let level = |node: &Node<'_>| {
         let is_behind = ring.sync.behind(&node.name).is_some();
-        // The rack must not vote before a due comparison. Its vote could tip the comparison against
-        // the writes that it has missed.
+        // Do not let the rack vote while a comparison of the replicas' keys is due. The rack's
+        // values could outvote the writes that it has missed.
         let holdings = ring.sync.holdings(node.token);
         let is_scattered = holdings.is_some_and(Holdings::is_scattered)
             && ring.comparison(cluster, node.token) == Comparison::Due;
@@ -291,8 +300,8 @@ fn holds_all_data(cluster: &Cluster, ring: &Ring<'_>, rack: &str) -> bool {
     ring.of_rack(rack).all(|node| node.ready() && level(node))
 }
 
-/// Whether a declared rack holds no data and cannot start: its pods are blocked, and never had a
-/// volume.
+/// Whether a rack in the spec holds no data and cannot start. Some external cause keeps each of its
+/// pods from running, and none of them ever had a volume.
 fn has_nothing(ring: &Ring<'_>, rack: &str) -> bool {
     ring.of_rack(rack)
         .all(|node| node.address().is_none() && node.blocker.is_some() && !has_volume(node))
@@ -309,13 +318,14 @@ fn runs(ring: &Ring<'_>, rack: &str) -> bool {
         .any(|node| node.rack.name == rack)
 }
 
-/// The replicas of a token that count, and how many of them a quorum needs.
+/// How many voting replicas of a token are ready, and how many the consistency level needs. The
+/// difference is the token's *headroom*.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Headroom {
     pub ready: usize,
     /// Replicas that are ready, or may be ready.
     pub at_best: usize,
-    /// How many the consistency needs.
+    /// How many replicas the consistency level needs.
     pub required: usize,
 }
 
@@ -327,9 +337,9 @@ impl Headroom {
 }
 
 impl Ring<'_> {
-    /// The headroom of a token if the node `without` is left out, at the stricter of the read and
-    /// write consistency levels. While two lists of quorum racks are in use, the smaller headroom
-    /// counts.
+    /// How many replicas of a token are ready and how many are needed, if the node `without` is
+    /// left out. This uses the stricter of the read and write consistency levels. While the engines
+    /// use two different lists of voting racks, it returns the worse result.
     pub fn headroom(
         &self,
         cluster: &Cluster,
@@ -340,7 +350,8 @@ impl Ring<'_> {
         self.headroom_where(cluster, token, without, &is_ready)
     }
 
-    /// As [`Ring::headroom`], with the caller's definition of ready; `None` stands for unknown.
+    /// Like [`Ring::headroom`], but `is_ready` decides which nodes are ready. It returns `None` if
+    /// that is unknown.
     pub(crate) fn headroom_where(
         &self,
         cluster: &Cluster,
@@ -385,7 +396,7 @@ mod tests {
     use crate::observed::Seen;
     use crate::safety;
 
-    /// Declares these racks; existing racks keep their spec.
+    /// Sets `spec.racks` to these racks. A rack that already exists keeps its settings.
     fn declare(world: &mut FakeCluster, racks: &[&str]) {
         world.edit(|spec| {
             let racks = racks.iter().map(|name| {
@@ -397,7 +408,7 @@ mod tests {
         });
     }
 
-    /// The list that each running engine uses.
+    /// The list of voting racks that each running engine uses.
     fn lists(world: &FakeCluster) -> BTreeMap<String, Racks> {
         let runs = |name: &&String| world.observed.pods.contains_key(*name);
         let lives = world.lives.iter().filter(|(name, _)| runs(name));
@@ -409,7 +420,7 @@ mod tests {
         used.collect()
     }
 
-    /// Two majorities that share no rack, if there are any.
+    /// Finds two lists of voting racks whose majorities could have no rack in common.
     fn split(lists: &BTreeMap<String, Racks>) -> Option<(&Racks, &Racks)> {
         let majority = |list: &Racks| list.len() / 2 + 1;
         let apart = |one: &Racks, other: &Racks| {
@@ -554,15 +565,15 @@ mod tests {
         assert!(lists(&world).contains_key("ring-g-0"));
     }
 
-    /// An event between two reconcile passes.
+    /// Something that the property test does between two reconciles.
     #[derive(Clone, Debug)]
     enum Turn {
         Declare(Vec<&'static str>),
         Restart(usize),
         Mute(usize),
-        /// No document reaches the node.
+        /// The operator's updates no longer reach this node.
         Deafen(usize),
-        /// The engine keeps its present list.
+        /// This node's engine keeps its present list of voting racks, and ignores newer lists.
         Lag(usize),
         Heal,
         Pass,
@@ -610,8 +621,8 @@ mod tests {
                     }
                     Turn::Pass => drop(world.pass()),
                 }
-                // Check only proven nodes, because only they answer clients. A pod that restarts on
-                // an old volume begins with an old list.
+                // Check only proven nodes, because only they answer clients. An unproven pod that
+                // has restarted on an old volume may still have an old list of voting racks.
                 let mut now = lists(&world);
                 now.retain(|name, _| world.lives[name].proof.is_some());
                 prop_assert_eq!(split(&now), None, "{:?}", now);

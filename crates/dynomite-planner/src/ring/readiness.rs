@@ -1,4 +1,4 @@
-//! The messages that explain why a node is not ready.
+//! Builds the messages that explain why a node is not ready.
 
 use dynomite_api::contract::{NodePhase, REASON_DONOR_UNAVAILABLE};
 use jiff::{SignedDuration, Timestamp};
@@ -14,8 +14,8 @@ const NO_DONOR_GRACE_PERIOD: SignedDuration = SignedDuration::from_mins(1);
 /// warning.
 pub const POD_TERMINATES: &str = "its pod is terminating";
 
-/// The endings of messages in which sidecars up to commit e9e14e81 advise a step that loses data,
-/// although waiting may be enough. The operator strips them.
+/// Endings of the messages of older sidecars (up to commit e9e14e81). Each ending advises a step
+/// that loses data, although waiting may be enough. So the operator strips these endings.
 const HASTY_ADVICE: [&str; 7] = [
     ", or accept the loss of what only they had",
     ", and a copy of a replica may be faster: delete the pod's volume",
@@ -38,8 +38,8 @@ impl Node<'_> {
         self.silence.as_ref().or(self.blocker.as_ref())
     }
 
-    /// Since when the node has needed a donor, if it has found none yet but is still within the
-    /// grace period.
+    /// If the node has found no donor yet, but `NO_DONOR_GRACE_PERIOD` has not passed, returns
+    /// since when it has needed one.
     pub(crate) fn awaits_donor_since(&self) -> Option<Timestamp> {
         let report = self.heard()?;
         let since = report.unproven.as_ref()?.since;

@@ -1,5 +1,6 @@
-//! A ring that is deleted and created again: whether its old token record and volumes still apply,
-//! and whether its hash settings may change.
+//! Handles a ring that is deleted and created again. Decides whether its old volumes and its old
+//! *token record* (the ConfigMap with its tokens) still apply, and whether its hash settings may
+//! change.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +20,8 @@ use crate::wait::{Notice, Wait};
 /// and the ring starts from a backup or keeps its data in memory. This becomes false as soon as the
 /// ring has a `StatefulSet`, so the record must be rewritten before then.
 pub(crate) fn ignores_old_record(cluster: &Cluster, observed: &Observed) -> bool {
-    // Objects of another owner will be garbage-collected. Objects without an owner will be adopted.
+    // Count only objects that will remain. An object of another owner will be garbage-collected,
+    // but an object without an owner will be adopted.
     let stays = |meta: &ObjectMeta| {
         let owner = ownership::controller_uid(meta);
         let ours = owner.is_none_or(|uid| uid == cluster.id.uid);
@@ -33,7 +35,8 @@ pub(crate) fn ignores_old_record(cluster: &Cluster, observed: &Observed) -> bool
         && !sets.chain(pods).chain(claims).any(stays)
 }
 
-/// When the ring first served, by the record or by the status.
+/// When the ring first served, according to the token record (the ConfigMap with its tokens) or
+/// else the status.
 ///
 /// If the record is lost but volumes of an earlier cluster exist, they may hold data. The ring then
 /// counts as having served.
@@ -49,7 +52,8 @@ pub fn served_since(cluster: &Cluster, observed: &Observed) -> Option<Timestamp>
     let text = map.annotations().get(ANNOTATION_SERVED_SINCE);
     match text.map(|text| text.parse()) {
         Some(Ok(since)) => Some(since),
-        // An unreadable value still means that the ring has served.
+        // Fall back to another time if the annotation cannot be parsed, because its presence still
+        // shows that the ring has served.
         Some(Err(_)) => cluster.served_since.or(Some(Timestamp::UNIX_EPOCH)),
         None if tokens::entry(cluster, observed, tokens::LAST_SERVED_KEY).is_some() => cluster
             .served_since
@@ -58,9 +62,9 @@ pub fn served_since(cluster: &Cluster, observed: &Observed) -> Option<Timestamp>
     }
 }
 
-/// Whether this `DynomiteCluster` has served, as opposed to an earlier one with the same name;
-/// `None` if the record is corrupt. The status cannot answer this, because it inherits
-/// `servedSince` from the old token record.
+/// Whether this `DynomiteCluster` has served, as opposed to an earlier one with the same name.
+/// `None` if the ConfigMap with the tokens is corrupt. The status cannot answer this, because it
+/// inherits `servedSince` from the earlier cluster's ConfigMap.
 pub(crate) fn has_served_itself(cluster: &Cluster, observed: &Observed) -> Option<bool> {
     Some(match tokens::last_served(cluster, observed).known()? {
         Some(last) => last.uid == cluster.id.uid,
@@ -69,8 +73,8 @@ pub(crate) fn has_served_itself(cluster: &Cluster, observed: &Observed) -> Optio
 }
 
 /// The racks that may have been serving when an earlier `DynomiteCluster` of this name was deleted.
-/// If the record does not list them, returns every rack with a volume, and a text that says what is
-/// wrong with the record.
+/// The ConfigMap with the tokens normally lists them. If it does not, returns every rack with a
+/// volume, and a text that says what is wrong with the ConfigMap.
 pub(crate) fn earlier_racks(
     cluster: &Cluster,
     observed: &Observed,
@@ -115,7 +119,8 @@ fn older_claim(cluster: &Cluster, observed: &Observed) -> Option<Timestamp> {
         .min()
 }
 
-/// Returns a wait if a claim or the spec has a different hash or hash tag from the token record.
+/// Returns a reason to stop reconciling if a volume claim or the spec has another hash function or
+/// hash tag than the one recorded for the ring's keys.
 pub(crate) fn placement_conflict(
     cluster: &Cluster,
     observed: &Observed,

@@ -9,8 +9,9 @@ use dynomite_protocol::store::Release;
 use super::Node;
 use super::write_order::facts;
 
-/// The phrase that marks a copy instruction after a rejected write. The node repeats the
-/// instruction's text in its finding.
+/// A phrase in the reason with which the operator tells a node to copy a replica, if the node's
+/// store has rejected a replicated write. The node repeats that reason in its report, so the
+/// operator can recognise the case later.
 pub(crate) const HAS_REJECTED: &str = "has rejected a write of its leader";
 
 /// The maximum length of a command name that a message includes.
@@ -21,8 +22,8 @@ impl Node<'_> {
         facts(self)?.rejections.as_deref()
     }
 
-    /// Whether the node needs a copy because its store rejected a write. Engines of older releases
-    /// report this only if the store is older than the leader's.
+    /// Whether the node must copy a replica because its store has rejected a replicated write.
+    /// Engines of older releases report this only if the store is older than the leader's.
     pub(crate) fn copies_after_rejection(&self) -> bool {
         self.rejections().is_some_and(|it| it.awaits_copy)
             || facts(self).is_some_and(|it| it.needs_copy && it.cannot_repeat)

@@ -1,4 +1,5 @@
-//! The releases of a ring's stores, and the roll that will change them.
+//! Reads which release of Redis or Valkey each store runs, and which store image a pending rolling
+//! restart will bring.
 
 use dynomite_api::contract::DatacenterId;
 use dynomite_protocol::store::{Modules, Release};
@@ -21,7 +22,7 @@ impl Node<'_> {
         Some(self.store_in(datacenter)?.0)
     }
 
-    /// Like [`Self::release_in`], with the modules of that store.
+    /// Like [`Self::release_in`], but also returns the Redis modules of that datacenter's stores.
     pub(crate) fn store_in(&self, datacenter: DatacenterId) -> Option<(Release, Modules)> {
         let mut remotes = facts(self)?.home.as_ref()?.remotes.iter();
         let remote = remotes.find(|it| DatacenterId::of(&it.datacenter) == datacenter)?;
@@ -43,8 +44,8 @@ impl Ring<'_> {
         self.nodes.iter().find_map(|node| {
             let (set, pod) = (node.set?, node.pod?);
             let next = store_image(node.template()?)?;
-            // Check the template too: an admission policy may rewrite images, so that even an
-            // up-to-date pod has a different image.
+            // Also require that the pod is from an older template. An admission policy may rewrite
+            // images, so even an up-to-date pod may have another image than its template.
             (store_image(pod.spec.as_ref()?)? != next && !same_shape(set, pod)).then_some(next)
         })
     }

@@ -1,8 +1,9 @@
-//! Remote datacenters: parses their answers to `describe`, and keeps the last known nodes.
+//! Finds the nodes of remote datacenters. The operator asks each datacenter's `describe` URL for
+//! its nodes. This module parses the answers, and keeps the last known nodes.
 //!
-//! An answer is the JSON of `cluster_describe`, as sidecars and Dynomite-manager give it. It is
-//! untrusted: no message quotes it, only plain addresses and names are accepted, and one unreadable
-//! node invalidates the whole answer.
+//! An answer is the JSON of the REST call `cluster_describe`, which both our sidecars and Netflix's
+//! sidecar (Dynomite-manager) serve. The answer is untrusted. So no message quotes it, only plain
+//! addresses and names are accepted, and one unreadable node invalidates the whole answer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -19,7 +20,8 @@ use crate::spec::Cluster;
 use crate::spec::datacenters::{Remote, is_host, is_plain};
 use crate::wait::{Notice, Wait};
 
-/// How many nodes a remote datacenter may have: the same limit as for seeds.
+/// How many nodes a remote datacenter may list. The same limit applies to the peer addresses
+/// (seeds) in the spec.
 pub const REMOTE_NODES_MAX: usize = 512;
 
 /// The nodes of all remote datacenters. `None` while some datacenter has not been queried yet and
@@ -37,7 +39,7 @@ pub(crate) fn are_unknown(cluster: &Cluster, observed: &Observed) -> bool {
     remotes.any(|remote| nodes(remote, observed).is_none())
 }
 
-/// The nodes of a datacenter: from its last good answer, else from the status.
+/// The nodes of a remote datacenter, from its last valid answer or else from the status.
 fn nodes<'a>(remote: &'a Remote, observed: &'a Observed) -> Option<&'a [Peer]> {
     let described = observed.described.get(&remote.name);
     match described.and_then(|described| described.nodes.as_ref()) {
@@ -47,7 +49,8 @@ fn nodes<'a>(remote: &'a Remote, observed: &'a Observed) -> Option<&'a [Peer]> {
     }
 }
 
-/// A wait for each datacenter that does not answer or has not been queried yet.
+/// A status message for each remote datacenter that does not answer the request for its nodes, or
+/// has not been asked yet.
 pub(crate) fn waits<'a>(
     cluster: &'a Cluster,
     observed: &'a Observed,
@@ -75,7 +78,8 @@ pub(crate) fn waits<'a>(
 pub(crate) fn are_reached(cluster: &Cluster, ring: &Ring<'_>) -> bool {
     let reaches = |node: &Node<'_>| {
         let engine = node.engine();
-        // Engines that do not report `store_connected` do not report `unreached` either.
+        // Trust an empty `unreached` only if the engine reports `store_connected`, because older
+        // engines report neither field.
         engine.is_some_and(|engine| engine.store_connected.is_some() && engine.unreached.is_empty())
     };
     !cluster.spec.remote_datacenters.is_empty() && ring.nodes.iter().all(reaches)
@@ -132,7 +136,8 @@ pub(crate) fn statuses(cluster: &Cluster, observed: &Observed) -> Vec<RemoteData
             nodes: known.iter().map(node).collect(),
         }
     };
-    // A datacenter with an invalid URL is not queried, so only the status still has its nodes.
+    // List a datacenter with an invalid URL too, with its last known nodes. It is not queried, so
+    // the status is the only place that still has them.
     let unasked = cluster.spec.remote_datacenters.iter().filter(|spec| {
         spec.describe.is_some() && cluster.remotes.iter().all(|asked| asked.name != spec.name)
     });
@@ -150,7 +155,8 @@ pub(crate) fn statuses(cluster: &Cluster, observed: &Observed) -> Vec<RemoteData
     cluster.remotes.iter().map(one).chain(unasked).collect()
 }
 
-/// The nodes of `datacenter` in an answer, sorted. Nodes of other datacenters are skipped.
+/// Parses a remote datacenter's answer to a `describe` request, and returns the nodes of
+/// `datacenter`, sorted. Nodes of other datacenters are skipped.
 ///
 /// # Errors
 /// Why the answer is invalid. The message never quotes the answer.
@@ -187,7 +193,8 @@ pub fn read_description(body: &[u8], datacenter: &str) -> Result<Vec<Peer>, Stri
     Ok(peers)
 }
 
-/// One entry as a peer, or the name of the field that cannot be used.
+/// Converts one entry of a remote datacenter's node list to a peer. The error is the name of the
+/// field that is invalid.
 fn node(entry: &Value, datacenter: &str) -> Result<Peer, &'static str> {
     let text = |field: &str| entry[field].as_str().unwrap_or_default();
     let number = |field: &str| match &entry[field] {

@@ -1,13 +1,16 @@
 //! Classifies the replicas of a token that has a leader as in sync, behind, cut off or in doubt, by
-//! their engines' reports. If several replicas claim to lead, the *best* leader has a majority, or
-//! else the newest data.
+//! their engines' reports. If several replicas claim to lead, the others are judged against the
+//! *best* leader. That is the leader with a majority, or else the leader with the newest data.
+//!
+//! The rules are:
 //!
 //! ```text
-//! needs a copy, or has diverged from the best leader  -> behind: it copies a replica
-//! in sync, but had other data when leaders began      -> behind: a copy makes the stores equal
-//! not in sync, or does not follow the best leader     -> cut off: nothing is taken down meanwhile
-//! no leader, or the leader has an outdated log        -> in doubt
-//! the token follows a home                            -> behind if it needs a copy, else in sync
+//! needs a full copy, or has diverged from the best leader -> behind: it copies a replica
+//! in sync, but had other data when leaders were turned on -> behind: a copy makes it equal
+//! not in sync, or does not follow the best leader         -> cut off: no node is taken down
+//! there is no leader, or the leader has an outdated log   -> in doubt
+//! the token replicates a home datacenter                  -> behind if it needs a full copy,
+//!                                                            else in sync
 //! ```
 
 use std::cmp::Reverse;
@@ -27,20 +30,21 @@ pub(super) enum Standing {
     Behind(Behind),
     /// The replica serves, but is not in sync with the named leader.
     CutOff(String),
-    /// The replica may miss entries. Unlike `CutOff`, this does not keep another replica from being
-    /// repaired by a copy.
+    /// The replica may be missing log entries. Unlike `CutOff`, this does not keep another replica
+    /// from leaving service for a full copy.
     Unsure,
 }
 
 pub(super) struct Judged<'n> {
     pub(super) node: &'n str,
     pub(super) standing: Standing,
-    /// Whether to avoid this replica as a donor, because a copy of it would have to be replaced by
-    /// another copy.
+    /// Whether to avoid this replica as a donor, because a node that copied it would soon have to
+    /// copy another replica.
     pub(super) is_poor_donor: bool,
 }
 
-/// A proven node whose engine supports one order.
+/// A proven node whose engine supports leader-based replication, with the parts of its report that
+/// are needed to classify it.
 struct Member<'n> {
     name: &'n str,
     rack: &'n str,
@@ -74,8 +78,8 @@ impl<'n> Member<'n> {
         self.facts.role == OrderRole::Follower && self.facts.leader == leader.rack
     }
 
-    /// Whether this leader was cut off while the other replicas had a newer leader, which has
-    /// stepped down since.
+    /// Whether this leader is outdated: it has no majority, and another replica has seen a newer
+    /// leader. That newer leader was elected during a partition, and has stepped down since.
     fn is_overtaken(&self, members: &[Self]) -> bool {
         let is_ahead = |it: &Self| !it.follows(self) && it.position.elected > self.position.elected;
         !self.facts.majority && members.iter().any(is_ahead)
@@ -92,19 +96,22 @@ impl<'n> Member<'n> {
         !self.facts.admitted && (racks.is_empty() || racks.iter().any(|rack| rack == self.rack))
     }
 
-    /// Whether the engine's facts can be trusted. A node that has just finished a copy may still
-    /// report the facts from before it. A node that was told to copy is not in the state NORMAL
-    /// either, but must count as behind until it has left service.
+    /// Whether the engine's report on replication is up to date. That normally needs the engine
+    /// state `Normal`, because a node that has just finished a full copy may still report its state
+    /// from before the copy. The exception is a node that was told to copy a replica. Its engine is
+    /// not `Normal` either, but the node must count as behind until it has left service.
     fn has_current_facts(&self) -> bool {
         self.engine.state == EngineState::Normal || self.is_to_renew
     }
 
-    /// Classifies a replica in a following datacenter. The home has all its writes, so its lag does
-    /// not keep another replica from being taken down.
+    /// Classifies a replica in a follower datacenter. Lag alone counts as in sync here. The home
+    /// has all of this replica's writes, so its lag is no reason to keep another replica from being
+    /// taken down.
     fn judge_as_follower_of_home(&self, is_home_reached: bool) -> Judged<'n> {
         let standing = if self.facts.needs_copy && self.has_current_facts() {
-            // Release 0.5 does not report `has_other_base`. There, a log that predates the first
-            // home usually means that the ring has just joined.
+            // Also infer from the log whether the ring has just joined its home, because release
+            // 0.5 does not report `has_other_base`. A log from before the first home usually means
+            // that it has.
             let has_other_base = self.facts.home.as_ref().is_some_and(|it| it.has_other_base);
             let term = self.facts.position.map(|it| it.elected.term);
             Standing::Behind(Behind::home(
@@ -125,8 +132,8 @@ impl<'n> Member<'n> {
             return None;
         }
         let reference = leader.name.to_owned();
-        // If a follower reports `apart` (diverged), it has diverged from another leader than its
-        // own. Copying its own leader would not change that.
+        // Ignore `apart` (diverged) if this replica follows `leader`. It has then diverged from
+        // some other leader, and copying its own leader would not change that.
         if self.facts.needs_copy || self.facts.apart && !self.follows(leader) {
             return Some(Behind {
                 reference,
@@ -158,8 +165,9 @@ impl<'n> Member<'n> {
         if self.follows(leader) && self.position.in_sync && !has_no_vote {
             return Standing::InSync;
         }
-        // Diverged leaders are reconciled only by a copy, and reporting a node as cut off would
-        // block that copy.
+        // Do not report the replica as cut off if the leader has diverged from another leader and
+        // has no majority. Only a full copy can reconcile diverged leaders, and the operator starts
+        // no copy while a node is cut off.
         if self.serves && (leader.facts.majority || !leader.facts.apart) {
             Standing::CutOff(leader.name.to_owned())
         } else {
@@ -168,7 +176,8 @@ impl<'n> Member<'n> {
     }
 }
 
-/// Classifies the proven replicas of one token; `None` if all of them use classical replication.
+/// Classifies the proven replicas of one token; `None` if all of them use classical (leaderless)
+/// replication.
 pub(super) fn judge<'n, 'a: 'n>(
     replicas: impl Iterator<Item = &'n Node<'a>>,
 ) -> Option<Vec<Judged<'n>>> {
@@ -208,8 +217,8 @@ pub(super) fn judge<'n, 'a: 'n>(
         let differs = best.is_some_and(|best| own.has_other_base(best));
         let reference = best.filter(|best| !(is_best && best.is_overtaken(&members)));
         let standing = reference.map_or(Standing::Unsure, |best| own.standing(best));
-        // A follower lags under every burst of writes. That must not make it a poor donor, which
-        // would change the desired documents.
+        // Do not avoid a follower as a donor only because it lags. It lags under every burst of
+        // writes, so the operator would keep sending the nodes new donor lists.
         let follows = best.is_some_and(|best| own.follows(best));
         let is_cut_off = matches!(standing, Standing::CutOff(_)) && !follows;
         Judged {
@@ -222,9 +231,10 @@ pub(super) fn judge<'n, 'a: 'n>(
     Some(with_outvoted(&members, judged.collect()))
 }
 
-/// Marks as behind each replica whose keys a comparison found to differ from the majority, even a
-/// leader. It must copy a healthy replica. This applies only to stores of the same version:
-/// different versions may describe equal data differently, and no copy would change that.
+/// Marks a replica as behind if a comparison has found that its keys differ from the majority's,
+/// even if it is the leader. The replica must then copy a healthy replica. This applies only to
+/// stores of the same version, because different versions may describe equal data differently, and
+/// no copy would change that.
 fn with_outvoted<'n>(members: &[Member<'n>], mut judged: Vec<Judged<'n>>) -> Vec<Judged<'n>> {
     let is_outvoted = |it: &Member<'_>| it.report.compare.as_ref().is_some_and(|it| it.outvoted);
     let version = |it: &Member<'n>| it.report.store.as_ref().map(|store| &store.version);
@@ -266,8 +276,9 @@ mod tests {
     const B: &str = "ring-b-0";
     const C: &str = "ring-c-0";
 
-    /// A ring of one token that rack a leads, after `change` has edited each node's facts. If the
-    /// token were classical, its sequence numbers would make the node of rack c count as behind.
+    /// A ring of one token whose leader is in rack a. `change` edits what each engine reports about
+    /// replication. The node of rack c also reports a gap in its sequence numbers, which would make
+    /// it count as behind in leaderless replication.
     fn world(change: impl Fn(&str, &mut OrderFacts, &mut OrderPosition)) -> FakeCluster {
         let mut world = FakeCluster::settled(3, 1);
         for (name, life) in &mut world.lives {
@@ -306,7 +317,8 @@ mod tests {
         Ring::new(&cluster, &world.observed).sync
     }
 
-    /// Each node that the next plan tells to discard its proof, with the reason.
+    /// Each node that the next reconcile tells to discard its proof and copy a replica, with the
+    /// reason.
     fn distrusted(world: &FakeCluster) -> Vec<(String, String)> {
         let actions = world.plan().actions.into_iter();
         let told = actions.filter_map(|planned| match planned.action {

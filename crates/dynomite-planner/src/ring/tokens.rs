@@ -1,4 +1,6 @@
-//! Decides each node's token: from the spec or the formula, checked against the token record and the volumes.
+//! Decides each node's token. A token comes from the spec or from a default formula. It is checked
+//! against the volumes and the *token record*, the ConfigMap in which the operator stores the
+//! tokens.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,8 +16,8 @@ use crate::reason;
 use crate::spec::{CLAIM, Cluster};
 use crate::wait::{Notice, Wait};
 
-/// The key of the tokens in the token record: a JSON object from node name to token. A rescaled
-/// ring has its groups and its ring map there.
+/// The key under which the token record stores the tokens, as a JSON object from node name to
+/// token. A rescaled ring stores its replica groups and their key ranges under this key instead.
 pub const RECORD_KEY: &str = "tokens.json";
 /// The key of [`LastServed`] in the token record.
 pub(crate) const LAST_SERVED_KEY: &str = "last-served.json";
@@ -28,7 +30,7 @@ pub(crate) struct LastServed {
     pub(crate) racks: BTreeSet<String>,
 }
 
-/// The text under a key of the token record.
+/// The text under a key of the token record, the ConfigMap with the ring's tokens.
 pub(crate) fn entry<'a>(cluster: &Cluster, observed: &'a Observed, key: &str) -> Option<&'a str> {
     let map = observed.token_record(cluster)?;
     Some(map.data.as_ref()?.get(key)?)
@@ -38,7 +40,7 @@ pub(crate) fn has_record(cluster: &Cluster, observed: &Observed) -> bool {
     observed.config_maps.contains_key(&cluster.token_record())
 }
 
-/// The wait for a token record that cannot be used.
+/// The status message that asks an administrator to repair the ConfigMap with the ring's tokens.
 pub(crate) fn unreadable(cluster: &Cluster, why: &str) -> Wait {
     let message = format!(
         "the tokens recorded in ConfigMap {} cannot be read ({why}): repair it, or delete it if the volumes carry their tokens",
@@ -47,8 +49,9 @@ pub(crate) fn unreadable(cluster: &Cluster, why: &str) -> Wait {
     Notice::asks_person(reason::TOKEN_RECORD_UNREADABLE, message).into()
 }
 
-/// Reads the record of who served last. `Known(None)` if the ring has never served, if its token
-/// record was lost, or if the first release wrote the token record.
+/// Reads which cluster and which racks served last, from the ConfigMap with the ring's tokens.
+/// Returns `Known(None)` if the ring has never served, if the ConfigMap was lost, or if the first
+/// release of the operator wrote it.
 pub(crate) fn last_served(cluster: &Cluster, observed: &Observed) -> Seen<Option<LastServed>> {
     let read = entry(cluster, observed, LAST_SERVED_KEY).map(serde_json::from_str::<LastServed>);
     match read.transpose() {
@@ -61,21 +64,23 @@ pub(crate) fn last_served(cluster: &Cluster, observed: &Observed) -> Seen<Option
 /// Tokens by node name.
 pub type TokenRecord = BTreeMap<String, Token>;
 
-/// The tokens of a ring, and any conflict between their records.
+/// The tokens of a ring, and any conflict between the places where they are recorded.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tokens {
-    /// The token of each ordinal that the ring has now, the same in every rack. In a rescaled ring
-    /// it is only the id of a group.
+    /// The token of each ordinal that the ring has now, the same in every rack. In a rescaled ring,
+    /// this value only identifies the replicas of that ordinal, and need not be the end of their
+    /// key range.
     pub by_ordinal: Vec<Token>,
-    /// Every token that is or was assigned, those of removed racks too.
+    /// Every token that is or was assigned, by node name. This includes the nodes of removed racks.
     pub record: TokenRecord,
     /// The two characters around the part of a key that is hashed, if the ring has a hash tag.
     pub hash_tag: Option<String>,
     /// A conflict or error that keeps the tokens from being assigned to nodes.
     pub problem: Option<Wait>,
-    /// The record of a rescaled ring.
+    /// The stored state of the ring's rescales, if it was ever rescaled.
     pub(crate) rescaled: Option<Record>,
-    /// The groups of a rescaled ring, even if its record is lost.
+    /// The replica groups of a rescaled ring. They are known even if `rescaled` is lost, because
+    /// `StatefulSet`s and volume claims have copies.
     pub(crate) groups: Option<Groups>,
 }
 
@@ -88,9 +93,9 @@ struct Recorded {
 
 /// Decides the tokens of a ring.
 ///
-/// The token record outlives the cluster, and each volume claim is annotated with its token. Both
-/// take priority over the default formula, and must agree with any tokens in the spec. The status
-/// is the last resort, because backups of Kubernetes resources omit it.
+/// The ConfigMap with the tokens outlives the cluster, and each volume claim is annotated with its
+/// token. Both take priority over the default formula, and must agree with any tokens in the spec.
+/// The status is the last resort, because backups of Kubernetes resources omit it.
 pub fn resolve(cluster: &Cluster, observed: &Observed) -> Tokens {
     let mut tokens = Tokens {
         by_ordinal: cluster.tokens.clone(),
@@ -99,8 +104,8 @@ pub fn resolve(cluster: &Cluster, observed: &Observed) -> Tokens {
     let mut racks: BTreeSet<&String> = cluster.racks.iter().map(|rack| &rack.name).collect();
     if !ignores_old_record(cluster, observed) {
         tokens.problem = read_into(&mut tokens, cluster, observed).err();
-        // When a lost record is rebuilt, include the racks that were removed from the spec, because
-        // they may still serve.
+        // Include the racks that were removed from the spec but still have pods or claims. They may
+        // still serve, so their tokens must be recorded again if the ConfigMap was lost.
         let claims = observed.claims.values().map(ResourceExt::labels);
         let pods = observed.pods.values().map(ResourceExt::labels);
         racks.extend(
@@ -121,7 +126,8 @@ pub fn resolve(cluster: &Cluster, observed: &Observed) -> Tokens {
     tokens
 }
 
-/// Fills `tokens` from the records as far as possible, even if it then returns an error.
+/// Fills `tokens` from the ConfigMap, the volume claims and the status. It fills in as much as
+/// possible, even if it then returns an error.
 fn read_into(tokens: &mut Tokens, cluster: &Cluster, observed: &Observed) -> Result<(), Wait> {
     let rescaled = entry(cluster, observed, RECORD_KEY).map_or(Ok(None), Record::read);
     tokens.rescaled = rescaled.clone().unwrap_or_default();
@@ -144,7 +150,8 @@ fn read_into(tokens: &mut Tokens, cluster: &Cluster, observed: &Observed) -> Res
     Ok(())
 }
 
-/// Whether each claim of a rescaled ring belongs to the group of its ordinal.
+/// Checks that each volume claim of a rescaled ring is annotated with the ID in `ids` for its
+/// ordinal.
 fn claims_agree(cluster: &Cluster, observed: &Observed, ids: &[Token]) -> Result<(), Wait> {
     let mismatch = observed.claims.iter().find_map(|(name, claim)| {
         let (node, text) = (
@@ -178,7 +185,7 @@ fn has_run_with(cluster: &Cluster, observed: &Observed, nodes: usize, has_record
     sizes.contains(&nodes) || sizes.is_empty() && has_served()
 }
 
-/// The tokens in the record; `None` if there is no record.
+/// The tokens in the ring's ConfigMap of tokens; `None` if that ConfigMap does not exist.
 fn read_record(cluster: &Cluster, observed: &Observed) -> Result<Option<TokenRecord>, Wait> {
     let read = match entry(cluster, observed, RECORD_KEY) {
         Some(text) => serde_json::from_str(text).map_err(|error| error.to_string()),
@@ -188,7 +195,8 @@ fn read_record(cluster: &Cluster, observed: &Observed) -> Result<Option<TokenRec
     read.map(Some).map_err(|why| unreadable(cluster, &why))
 }
 
-/// All recorded tokens, and whether they are complete because the record exists.
+/// Collects the tokens from the ConfigMap, the volume claims and the status. The flag says whether
+/// the list is complete, which it is if the ConfigMap exists.
 fn recorded(cluster: &Cluster, observed: &Observed) -> Result<(Vec<Recorded>, bool), Wait> {
     let mut found: BTreeMap<String, Recorded> = BTreeMap::new();
     let record = read_record(cluster, observed)?;
@@ -218,7 +226,8 @@ fn recorded(cluster: &Cluster, observed: &Observed) -> Result<(Vec<Recorded>, bo
     Ok((found.into_values().collect(), complete))
 }
 
-/// Adds one recorded token; two places that disagree on a node are a mismatch.
+/// Adds the token that `place` records for `node`. Fails if another place has recorded a different
+/// token for that node.
 fn add(
     cluster: &Cluster,
     found: &mut BTreeMap<String, Recorded>,
@@ -251,7 +260,8 @@ pub(crate) fn ordinal_of(cluster: &Cluster, node: &str) -> Option<usize> {
     rest.rsplit_once('-')?.1.parse().ok()
 }
 
-/// The tokens by ordinal, if everything recorded agrees with them.
+/// Returns the token of each ordinal. Fails if the recorded tokens contradict each other or the
+/// spec.
 fn agree(
     cluster: &Cluster,
     observed: &Observed,
@@ -375,7 +385,8 @@ mod tests {
     #[test]
     fn tokens_that_contradict_stop_everything() {
         let world = FakeCluster::settled(3, 2);
-        // The spec has another size, but the record is for racks of two nodes.
+        // The recreated cluster has another size, but the old ConfigMap has tokens for racks of two
+        // nodes.
         let mut next = again(&world, 3);
         assert_eq!(next.reasons(), ["TokenMismatch"]);
         assert!(next.plan().actions.is_empty());
@@ -387,7 +398,7 @@ mod tests {
             rack.tokens = Some(vec![Token(7), Token(9)]);
         }
         assert_eq!(next.reasons(), ["TokenMismatch"]);
-        // A volume's token contradicts the record.
+        // A volume claim's token contradicts the ConfigMap with the tokens.
         let mut next = again(&world, 2);
         let claim = next
             .observed
@@ -401,7 +412,7 @@ mod tests {
             .get_or_insert_default()
             .extend([mark]);
         assert_eq!(next.reasons(), ["TokenMismatch"]);
-        // The record is corrupt.
+        // The ConfigMap with the tokens is corrupt.
         let mut next = again(&world, 2);
         let record = next
             .observed

@@ -1,4 +1,5 @@
-//! Which replicas count for a majority in one order, by their engines' reports.
+//! Works out from the engines' reports which replicas count for a majority in leader-based
+//! replication.
 
 use dynomite_api::contract::{OrderFacts, OrderRole};
 
@@ -7,7 +8,8 @@ use super::{Node, Ring};
 use crate::spec::Cluster;
 
 impl Node<'_> {
-    /// The engine's replication facts; `None` if it is unreachable or uses classical replication.
+    /// What the engine reports about its role and its log; `None` if the engine is unreachable or
+    /// uses classical (leaderless) replication.
     pub(crate) fn order(&self) -> Option<&OrderFacts> {
         facts(self).filter(|it| it.role != OrderRole::Classical)
     }
@@ -29,8 +31,8 @@ impl Node<'_> {
         facts(self).is_some_and(|it| it.refuses_quorum)
     }
 
-    /// Whether the node needs a local majority. A following ring does not, so it can roll while its
-    /// home is unreachable.
+    /// Whether the node needs a majority in its own datacenter. A node that replicates a home does
+    /// not, so its ring can do a rolling restart while the home is unreachable.
     fn needs_majority(&self, cluster: &Cluster) -> bool {
         cluster.needs_majority() && !self.follows_home()
     }
@@ -42,7 +44,8 @@ impl Ring<'_> {
         self.counted.in_use.is_empty() || self.counted.counts(&node.rack.name)
     }
 
-    /// Whether other nodes serve the requests that this node fails.
+    /// Whether this node fails requests that other nodes could serve, so that clients are better
+    /// off with those nodes.
     pub(crate) fn is_served_elsewhere(&self, cluster: &Cluster, node: &Node<'_>) -> bool {
         let misses_token = |it: &Node<'_>| facts(it).is_some_and(|it| it.misses_token);
         let reaches_all = |it: &Node<'_>| it.ready() && !misses_token(it);
@@ -50,14 +53,16 @@ impl Ring<'_> {
             || cluster.needs_majority() && self.has_majority_without(node)
     }
 
-    /// Whether a node fails quorum requests while a ready replica leads a majority, reaches the home, or reaches a
-    /// classical quorum.
+    /// Whether a node fails quorum requests that another ready replica of its token can serve. That
+    /// replica leads a majority, or reaches the home, or reaches a quorum in leaderless
+    /// replication.
     fn has_majority_without(&self, node: &Node<'_>) -> bool {
         let leads_majority = |other: &Node<'_>| {
             other.ready() && leads(other) && facts(other).is_some_and(|it| it.majority)
         };
-        // Return false for a node that waits for a copy: if it became unready, it would block its
-        // replicas' copies.
+        // Do not count a replica that reaches the home if this node is waiting to copy. This node
+        // would then be made unready, and an unready node keeps its replicas from starting their
+        // own copies.
         let awaits_copy = facts(node).is_some_and(|it| it.needs_copy);
         let reaches_home = |other: &Node<'_>| !awaits_copy && other.ready() && other.reaches_home();
         let reaches_quorum = |other: &Node<'_>| {

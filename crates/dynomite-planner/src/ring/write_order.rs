@@ -1,7 +1,8 @@
-//! Decides whether the writes of each token are to go through one leader, and reports on that order.
+//! Decides whether a ring uses leader-based replication (*one order*) or leaderless (*classical*)
+//! replication, and reports the result in the condition `OneOrder`.
 //!
-//! The operator only puts the desired mode into the desired documents. The engines coordinate the
-//! switch among themselves.
+//! The operator only sends the desired mode to the nodes. The engines coordinate the switch among
+//! themselves.
 
 use dynomite_api::contract::{DesiredLog, DesiredWriteOrder, OrderFacts, OrderRole, Received};
 use dynomite_api::crd::WriteOrder;
@@ -15,17 +16,18 @@ use crate::observed::pod_status::may_run;
 use crate::reason;
 use crate::spec::Cluster;
 
-/// The default backlog is the volume's size divided by this number, up to `BACKLOG_LIMIT`.
+/// The default size of a node's replication backlog is the volume's size divided by this number, up
+/// to `BACKLOG_LIMIT`.
 const BACKLOG_SHARE: u64 = 20;
 const BACKLOG_LIMIT: u64 = 1 << 30;
 
 enum Unwanted<'a> {
     Classical,
     SingleRack,
-    /// The engine or the sidecar of this node does not support one order.
+    /// The engine or the sidecar of this node does not support leader-based replication.
     Unaware(&'a str),
-    /// This node has missed writes in classical replication. If it became the first leader, its
-    /// data would overwrite them on all replicas.
+    /// This node has missed writes in leaderless replication. If it became the first leader, all
+    /// replicas would take its data and lose those writes.
     Behind(&'a str),
     /// This node may still have the log of an earlier period with leaders, and would win the first
     /// election with old data.
@@ -36,7 +38,8 @@ fn unwanted<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<Unwanted<'r>> {
     if ring.home.desired().is_some() || !cluster.store.kind.has(Ability::ClassicalRing) {
         return None;
     }
-    // A rescale needs leaders, because it moves and deletes keys through the log.
+    // Turn leaders on during a rescale whatever the spec says, because a rescale moves and deletes
+    // keys through the replicated log.
     let needs_log = ring.rescale.is_changing();
     if cluster.spec.consistency.order == Some(WriteOrder::Classical) && !needs_log {
         return Some(Unwanted::Classical);
@@ -63,13 +66,14 @@ fn unwanted<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<Unwanted<'r>> {
     Some(Unwanted::Behind(node))
 }
 
-/// A node that may have missed writes in classical replication.
+/// Finds a node that may have missed writes in classical (leaderless) replication.
 fn lacking_node<'r>(ring: &'r Ring<'_>) -> Option<&'r str> {
     let sync = &ring.sync;
     let lacking = sync.all_behind().map(|(node, _)| node.as_str());
     let lacking = lacking.chain(sync.all_cut_off().map(|(node, _)| node.as_str()));
-    // Include nodes in doubt: an engine cannot detect that it missed the last writes of a
-    // coordinator that has stopped.
+    // Include nodes that only may have missed writes. The engines cannot guard against this case
+    // themselves, because an engine cannot detect that it missed the last writes of a peer that has
+    // stopped.
     let lacking = lacking.chain(sync.in_doubt().map(|(node, _)| node));
     let early = ring.nodes.iter().filter(|it| has_left_early(ring, it));
     let unnoticed = early.chain(ring.all().filter(|it| lacks_files(ring, it)));
@@ -82,16 +86,17 @@ fn received<'n>(node: &'n Node<'_>) -> Option<&'n Received> {
     received.filter(|_| node.has_proof())
 }
 
-/// Whether a node has missed classical writes that a restarted replica has in its files. That
-/// replica keeps those writes only while the ring stays classical.
+/// Whether a node has missed writes that a restarted replica has in its files, in leaderless
+/// replication. That replica would lose those writes if the ring switched to leaders now.
 fn lacks_files(ring: &Ring<'_>, node: &Node<'_>) -> bool {
     let accounts = (ring.peers_of(node)).filter_map(|it| it.heard()?.received_in_files());
     let mut classical = accounts.filter(|it| it.position.is_none());
     received(node).is_some_and(|own| classical.any(|it| own.lacks(it) > 0))
 }
 
-/// Whether a node switched back to classical replication without the last entries of the log. It is
-/// reported as behind only seconds later.
+/// Whether a node has just switched back to leaderless replication without the last entries of the
+/// replicated log. This needs its own check, because the node is reported as behind only seconds
+/// later.
 fn has_left_early(ring: &Ring<'_>, node: &Node<'_>) -> bool {
     let mut others = ring.peers_of(node).filter(|it| !ring.is_leaving(it));
     let lacks = |own: &Received| {
@@ -155,8 +160,9 @@ pub(crate) fn facts<'n>(node: &'n Node<'_>) -> Option<&'n OrderFacts> {
     node.engine()?.order.as_ref()
 }
 
-/// Status, reason and message of the condition `OneOrder`. `None` leaves the condition unchanged,
-/// when the ring has served but no serving engine reports now.
+/// Status, reason and message of the condition `OneOrder`, which says whether each token has a
+/// leader. Returns `None` to leave the condition unchanged if the ring has served, but no serving
+/// engine reports now.
 pub(crate) fn condition(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -190,8 +196,8 @@ pub(crate) fn condition(
     Some((false, reason, message))
 }
 
-/// The condition of a ring that should have one order. It does not name the leaders, because they
-/// change.
+/// The condition `OneOrder` of a ring that should use leader-based replication. The message does
+/// not name the leaders, because they change.
 fn progress(ring: &Ring<'_>) -> Option<(bool, &'static str, String)> {
     let serving: Vec<(&String, &OrderFacts)> = ring
         .all()

@@ -1,6 +1,6 @@
-//! Decides whether the ring stays available if a node is taken down now, for a restart or to copy
-//! writes that it missed. A datacenter has one disruption at a time. `writes` then checks whether
-//! data would be lost.
+//! Decides whether the ring stays available if a node is taken down now, either for a restart or to
+//! copy writes that it has missed. The operator causes only one such disruption at a time in a
+//! datacenter. The module `writes` then checks whether data would be lost.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -14,19 +14,19 @@ use crate::ring::{Node, Ring};
 use crate::spec::Cluster;
 use crate::wait::LeaveRefusal;
 
-/// How long a token without a majority waits for a terminating or starting pod before another
-/// replica may copy.
+/// How long a token without a majority waits for a terminating or starting pod, before another
+/// replica may leave service to copy the leader.
 const POD_RESTART_TIMEOUT: SignedDuration = SignedDuration::from_mins(1);
-/// How long a token without a majority waits for an unreachable pod that has left the Services, or
-/// for a node that finds no donor.
+/// The shorter wait that applies instead if the awaited pod is unreachable and has left the
+/// Services, or if its node finds no donor.
 const ABSENT_REPLICA_TIMEOUT: SignedDuration = SignedDuration::from_secs(10);
 
 /// Whether a node may be taken down now.
 ///
 /// Every other node of the datacenter must be ready, and enough replicas of the token must remain.
-/// Unreachable, terminating and unproven nodes count as down. In a ring of one rack every roll is a
-/// partial outage. It is allowed if the volume keeps the data, because there is no other way to
-/// apply a change.
+/// Unreachable, terminating and unproven nodes count as down. In a ring of one rack, every restart
+/// is a partial outage. It is still allowed if the volume keeps the data, because there is no other
+/// way to apply a change.
 pub fn may_leave(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>, now: Timestamp) -> Verdict {
     can_spare(cluster, ring, node)?;
     may_give_up(cluster, ring, node.token, Change::Restart(&node.name), now)
@@ -52,7 +52,8 @@ pub(super) fn can_spare(
         let other = other.clone();
         return Err(LeaveRefusal::OtherBehind { other });
     }
-    // The node's own files do not matter if it has a replica to copy when it returns.
+    // Check the files of the other replicas, but not the node's own, because the node can copy a
+    // replica when it returns. In a ring of one rack it cannot, so check its own files there.
     let is_relied_on = |it: &&Node<'_>| it.name != node.name || cluster.racks.len() == 1;
     let mut holders = ring.holders(node.token).filter(is_relied_on);
     if let Some(other) = holders.find(|it| it.ready() && it.has_unreliable_files()) {
@@ -65,9 +66,10 @@ pub(super) fn can_spare(
     has_headroom(cluster, ring, node)
 }
 
-/// Whether `other` counts as ready when `node` is to be taken down. It does if a failing added
-/// container keeps both out of the Services. Then no endpoint is lost, and only a roll can deploy a
-/// corrected container.
+/// Whether `other` counts as ready when `node` is to be taken down. Besides a ready node, one case
+/// counts: both pods are unready only because of a failing container that a user or a mesh has
+/// added. Taking `node` down then removes no endpoint, and only a restart can deploy a corrected
+/// container.
 fn counts_for(node: &Node<'_>, other: &Node<'_>) -> bool {
     other.ready() || node.kept_out_by().is_some() && other.kept_out_by().is_some()
 }
@@ -97,7 +99,8 @@ pub(super) fn no_peer_copies(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), Lea
     peer.map_or(Ok(()), |peer| Err(LeaveRefusal::PeerWarmingUp { peer }))
 }
 
-/// Refuses during a partition, because a ready replica on the other side is of no use.
+/// Refuses to take `node` down while another node is partitioned off, because that node is of no
+/// use to the ring even if it is ready.
 fn no_partition(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
     let mut cut_off = ring.sync.all_cut_off();
     match cut_off.find(|(other, _)| **other != node.name) {
@@ -115,10 +118,10 @@ fn no_partition(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
 /// another token does not block the renewal. A node of another rack that is copying or terminating
 /// does. Nodes of one rack are renewed together, because each token loses only one replica.
 ///
-/// Every running replica must be ready, because it may be in a renewal itself. Between two attempts
-/// to copy, such a node looks like any other node that is down, and an unreachable node cannot be
-/// asked. The renewal also waits for a replica whose pod is being created, because a roll may just
-/// have deleted it.
+/// Every running replica of the token must be ready, because an unready replica may be in a renewal
+/// itself. The operator cannot rule that out: between two attempts to copy, such a replica looks
+/// like any other node that is down. The renewal also waits for a replica whose pod is being
+/// created, because a rolling restart may just have deleted that pod.
 pub fn may_renew(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>, now: Timestamp) -> Verdict {
     can_spare_for_copy(cluster, ring, node, now)?;
     may_give_up(cluster, ring, node.token, Change::Renewal(&node.name), now)
@@ -134,15 +137,15 @@ fn can_spare_for_copy(
     let peers = || others().filter(|other| other.token == node.token);
     copy_helps(cluster, ring, node)?;
     no_peer_copies(ring, node)?;
-    // That peer will leave service once it has a donor, even if its instruction was withdrawn,
-    // because the withdrawal may arrive too late.
+    // Wait for a replica that has already been told to copy. It leaves service as soon as it has a
+    // donor, and withdrawing the instruction may come too late to prevent that.
     if let Some(peer) = peers().find(|peer| peer.is_to_renew()) {
         let other = peer.name.clone();
         return Err(LeaveRefusal::OtherBehind { other });
     }
     if is_needed_for_majority(ring, node) {
-        // Wait for a restarting replica. It copies the leader on its own, and two copies at once
-        // would leave the writes on only one volume.
+        // Wait for a restarting replica, because it copies the leader on its own. With two replicas
+        // copying at once, the writes would be on only one volume.
         let is_opening = |peer: &Node<'_>| !peer.ready() && peer.heard().is_some_and(|it| it.ready);
         let may_copy = |peer: &&Node<'_>| {
             is_restarting(peer, now) || is_opening(peer) || may_have_order(peer, now)
@@ -163,14 +166,14 @@ fn can_spare_for_copy(
     if let Some(other) = elsewhere.find(moves) {
         return Err(refusal::node_down(other));
     }
-    // A following node that needs a copy answers no requests anyway, and its donor may be in
-    // another datacenter.
+    // Skip the count of remaining replicas if this node replicates a home and needs a full copy. It
+    // answers no requests anyway, and its donor may be in another datacenter.
     if node.follows_home() && node.lacks_vote(cluster) {
         return Ok(());
     }
-    // Racks that are being removed serve until this node has their data, even if the engines have
-    // no list of quorum racks. Count them even if this node's rack is the only voting rack.
-    // Otherwise the renewal and the removal would wait for each other.
+    // If only this node's rack votes, or the engines have no list of voting racks, count the
+    // replicas in racks that are being removed. They serve until this node has their data. Without
+    // counting them, this node's copy and the removal of those racks would wait for each other.
     let serves = |holder: &&Node<'_>| holder.name != node.name && holder.ready();
     let ready = ring.holders(node.token).filter(serves).count();
     let counts_alone = |list: &Vec<String>| *list == [node.rack.name.as_str()];
@@ -180,20 +183,21 @@ fn can_spare_for_copy(
     if node.takes_part(cluster) {
         return has_headroom(cluster, ring, node);
     }
-    // This node is not part of a majority, so taking it down costs no vote. The copy may even be
-    // the only way to regain a majority.
+    // Count ready replicas and not voters. This node is not part of a majority, so taking it down
+    // costs no vote, and its copy may even be the only way to regain a majority.
     let is_ready = |other: &Node<'_>| Some(other.ready());
     is_enough(ring.headroom_where(cluster, node.token, Some(&node.name), &is_ready))
 }
 
-/// Whether a copy to this node restores its token's majority. For example, this node cannot catch
-/// up from the new leader's log, and the third replica is permanently cut off. The copy is safe,
-/// because that leader has every committed write.
+/// Whether this node must copy its leader for the token to regain a majority. For example, this
+/// node cannot catch up from the new leader's log, and the third replica is permanently cut off.
+/// The copy is safe, because that leader has every committed write.
 fn is_needed_for_majority(ring: &Ring<'_>, node: &Node<'_>) -> bool {
     let position = |it: &Node<'_>| it.order()?.position;
     let is_ahead = |it: &Node<'_>| {
-        // Accept history 0, which means that the node missed the first election. Also accept a
-        // missing position, which means that the node lost its store.
+        // The leader is ahead if it has a later term in the same log (`history`). It is also ahead
+        // if this node has history 0, because it missed the first election, or no position, because
+        // it lost its store.
         position(it).is_some_and(|its| {
             position(node).is_none_or(|own| {
                 [its.history, 0].contains(&own.history) && its.elected > own.elected
@@ -225,14 +229,14 @@ fn is_restarting(node: &Node<'_>, now: Timestamp) -> bool {
 }
 
 /// Whether an unreachable node may just have been told to copy a replica. Such a node leaves the
-/// Services at once.
+/// Services at once, so this is true if its pod is still ready or has only just become unready.
 fn may_have_order(node: &Node<'_>, now: Timestamp) -> bool {
     let has_just_left = |since| now.duration_since(since) < ABSENT_REPLICA_TIMEOUT;
     node.report.is_err() && (node.pod_ready() || node.unready_since().is_some_and(has_just_left))
 }
 
-/// Refuses if the store of the node, or of the replica that it would copy, is full. Replicas fill
-/// up together, so the node would miss writes again after each copy.
+/// Refuses to let the node copy a replica if either of their stores is full. Replicas fill up
+/// together, so the node would miss writes again after each copy.
 fn has_room(ring: &Ring<'_>, node: &Node<'_>) -> Result<(), LeaveRefusal> {
     let behind = ring.sync.behind(&node.name);
     let copied = |other: &Node<'_>| behind.is_some_and(|b| b.reference == other.name);

@@ -26,7 +26,8 @@ use crate::turns::replacements;
 use crate::wait::Notice;
 use crate::{objects, reason};
 
-/// How long a successful dry run stays valid. Other pods may use up the free resources meanwhile.
+/// How long a successful dry run of a new pod stays valid. It expires because other pods may use up
+/// the free resources meanwhile.
 const DRY_RUN_TTL: SignedDuration = SignedDuration::from_secs(60);
 /// The shortest and the longest backoff before the dry run of a refused pod is repeated.
 const REFUSAL_BACKOFF: (SignedDuration, SignedDuration) = (
@@ -58,16 +59,17 @@ pub(crate) fn last_result<'a>(pass: &'a Pass<'_>, node: &Node<'_>) -> Successor<
     }
 }
 
-/// Whether a node's next pod can be created. If not, the step starts a dry run or reports the
-/// obstacle.
+/// Whether a node's next pod can be created. If that is unknown, adds a dry run to `step`. If the
+/// pod was refused, adds the obstacle to `step`.
 pub(crate) fn comes(pass: &Pass<'_>, node: &Node<'_>, fresh_volume: bool, step: &mut Step) -> bool {
-    // Only one dry run is remembered for each node. While the rack's changed template is being
-    // checked, do not overwrite the result of that check.
+    // Start no dry run while the rack's changed pod template is being checked. Only one result is
+    // remembered for each node, so this dry run would overwrite the result of that check.
     !pass.earlier.held_racks.contains(&node.rack.name)
         && pod(node, fresh_volume).is_none_or(|pod| passes_trial(pass, node, pod, "", step))
 }
 
-/// Whether a rack's `StatefulSet` may get the template of `wanted`. If not, the step reports why.
+/// Whether a rack's `StatefulSet` may get the pod template of `wanted`. If not, adds the reason to
+/// `step`.
 pub(crate) fn accepts_template(
     pass: &Pass<'_>,
     rack: &DeclaredRack,
@@ -80,13 +82,13 @@ pub(crate) fn accepts_template(
     let Some(existing) = existing.filter(|set| objects::changes_template(set, wanted)) else {
         return true;
     };
-    // An invalid entry of `spec.pod` was left out of the template. Another notice already reports
-    // that.
+    // Do not apply a template from which an invalid entry of `spec.pod` was left out. Add no
+    // message, because the invalid entry is already reported elsewhere.
     if pass.cluster.extension.lacks_entries() {
         return false;
     }
-    // Skip the check for a rack that has nothing to lose: it holds no data, or the old template
-    // cannot create a pod either.
+    // Skip the check if a bad template can do no harm: either the rack holds no data, or the old
+    // template cannot create a pod either.
     let is_unused =
         ring.served_since.is_none() || nodes().all(|node| ring.counted.is_dispensable(node));
     let is_off = existing.spec.as_ref().and_then(|spec| spec.replicas) == Some(0);
@@ -121,7 +123,8 @@ pub(crate) fn accepts_template(
     accepts
 }
 
-/// Whether `pod` can replace the node's pod. `advice` is appended to the message of a refusal.
+/// Whether `pod` passes the static checks and the dry run, and so can replace the node's pod.
+/// `advice` is appended to the message if `pod` is refused.
 fn passes_trial(pass: &Pass<'_>, node: &Node<'_>, pod: Pod, advice: &str, step: &mut Step) -> bool {
     if let Some((why, remedy)) = fault(pass, node, &pod) {
         stays(node, &why, &format!("{remedy}{advice}"), step);
@@ -195,7 +198,8 @@ fn stays(node: &Node<'_>, why: &str, remedy: &str, step: &mut Step) {
     step.wait(Notice::waits(reason::SUCCESSOR_REFUSED, message));
 }
 
-/// An obstacle that can be found without a dry run, and how to fix it.
+/// Looks for a reason why `pod` cannot start that is visible without a dry run. Returns the reason,
+/// and how to fix it.
 fn fault(pass: &Pass<'_>, node: &Node<'_>, pod: &Pod) -> Option<(String, String)> {
     let spec = pod.spec.as_ref()?;
     for container in &spec.containers {
@@ -220,11 +224,11 @@ fn fault(pass: &Pass<'_>, node: &Node<'_>, pod: &Pod) -> Option<(String, String)
     zone_without_nodes(&node.rack.name, zone, nodes)
 }
 
-/// A memory limit that is too small for any container to start, and the value that was probably
-/// meant.
+/// If the container's memory limit is too small for any program to start, returns that limit and
+/// the value that the user probably meant.
 fn no_memory(container: &Container) -> Option<(&str, String)> {
     let amount = quantity::memory_limit(container.resources.as_ref())?;
-    // Kubernetes treats 0 as no limit.
+    // Accept 0, because Kubernetes treats it as no limit.
     let meant = quantity::meant(amount, "Mi").filter(|_| quantity::parse(amount) != Some(0))?;
     Some((amount, meant))
 }
@@ -280,7 +284,8 @@ mod tests {
 
     #[test]
     fn a_pod_stays_while_its_successor_is_refused_and_goes_when_it_is_not() {
-        // The ring has one rack, so it would be down without its pod.
+        // With only one rack, the ring would be down if its pod were deleted and could not be
+        // recreated.
         let mut world = tried(1);
         let before = world.uids();
         world.judge = |_| TrialVerdict::Refused {
@@ -292,7 +297,7 @@ mod tests {
         assert_eq!(world.uids(), before);
         let message = refusal(&world).expect("it is told");
         assert!(message.contains("priorityClassName"), "{message}");
-        // Somebody creates the class, and the operator retries.
+        // Somebody creates the missing `PriorityClass`, and the operator repeats the dry run.
         world.judge = |_| TrialVerdict::Comes(None);
         world.settle();
         assert_ne!(world.uids(), before);
@@ -416,7 +421,7 @@ mod tests {
             for pod in world.observed.pods.values_mut() {
                 add_defaults(pod);
                 if debugged {
-                    // As `kubectl debug` does it.
+                    // Add an ephemeral container, as `kubectl debug` does.
                     let spec = pod.spec.as_mut().expect("a spec");
                     let containers = spec.ephemeral_containers.get_or_insert_default();
                     containers.push(EphemeralContainer::default());

@@ -1,4 +1,5 @@
-//! Maintenance windows: outside them, a roll replaces only the pods that need a repair.
+//! Applies the maintenance windows. Outside them, a rolling restart replaces only the pods that are
+//! not ready or cannot work without an upgrade.
 
 use dynomite_api::annotations::ANNOTATION_MAINTENANCE_UNTIL;
 use jiff::Timestamp;
@@ -11,7 +12,8 @@ use crate::turns::maintenance::{opened_until, windows};
 use crate::wait::Notice;
 use crate::{reason, safety};
 
-/// Removes the healthy nodes from `outdated`, unless a maintenance window is open.
+/// Postpones the restart of healthy nodes by removing them from `outdated`, unless a maintenance
+/// window is open.
 pub(super) fn defer(pass: &Pass<'_>, outdated: &mut Vec<(&Node<'_>, String)>, step: &mut Step) {
     let (cluster, all) = (pass.cluster, outdated.len());
     if all == 0 || pass.underway.is_window_open() {
@@ -40,8 +42,8 @@ pub(super) fn defer(pass: &Pass<'_>, outdated: &mut Vec<(&Node<'_>, String)>, st
     step.wait(Notice::informs(reason::OUTSIDE_WINDOW, message));
 }
 
-/// A notice for each maintenance window that cannot be parsed, so that it is fixed long before a
-/// roll needs it.
+/// Returns a status message for each maintenance window that cannot be parsed. An administrator can
+/// then fix the window long before a rolling restart needs it.
 pub(crate) fn typos(cluster: &Cluster, now: Timestamp) -> impl Iterator<Item = Notice> {
     let annotation = (cluster.maintenance_until.is_some() && opened_until(cluster).is_none()).then(|| {
         let message = format!("annotation {ANNOTATION_MAINTENANCE_UNTIL} has no effect: its value is a time with a zone, such as 2026-11-20T14:30:00Z");
@@ -74,7 +76,7 @@ mod tests {
             .insert(key.to_owned(), value.to_owned());
     }
 
-    /// A ring with a restart that waits for a window of two hours.
+    /// A ring whose pods are due for a restart, which waits for a maintenance window of two hours.
     fn waiting(cron: &str) -> FakeCluster {
         let mut world = FakeCluster::settled(3, 1);
         world.edit(|spec| {

@@ -6,24 +6,26 @@ use dynomite_api::contract::Donor;
 
 use crate::ring::{Node, Ring};
 
-/// The replicas in other racks, best first: proven nodes, then other reachable nodes, then
-/// unreachable nodes.
+/// Returns the replicas that `node` may copy, best first: proven nodes, then other reachable nodes,
+/// then unreachable nodes.
 ///
-/// The node may have to use this list while the operator is down. So unproven replicas stay in it:
-/// they refuse a copy until they are proven. A replica that missed writes would not refuse, because
-/// it does not know that. So it is left out while another replica has those writes. A replica that
-/// is partitioned off, or differs from its leader, comes after the other proven replicas. Among
-/// equals, the least busy donor comes first, then the next rack.
+/// The node may have to use this list while the operator is down. So unproven replicas stay in
+/// the list, which is safe because they refuse to be copied until they are proven. A replica that
+/// has missed writes does not know that, and would not refuse. So it is left out while another
+/// replica has those writes. A replica that is partitioned off, or differs from its leader, comes
+/// after the other proven replicas. Among equals, the least busy donor comes first, and then the
+/// donor in the rack that follows the node's own rack.
 ///
-/// In a classical (leaderless) ring, a node that is behind may copy only its reference, or a
-/// replica with the same writes. The reference is the replica against which the safety check has
-/// judged the renewal.
+/// In a classical (leaderless) ring, a node that has missed writes discards its data and copies
+/// a donor. The operator has checked that this is safe against one replica, the *reference*. So
+/// the node may copy only the reference, or a replica with the same writes.
 pub(crate) fn donors(ring: &Ring<'_>, node: &Node<'_>) -> Vec<Donor> {
     let mut giving: BTreeMap<&str, usize> = BTreeMap::new();
     let mut replicas: Vec<&Node<'_>> = ring.holders(node.token).collect();
     replicas.sort_by_key(|replica| &replica.rack.name);
     if !node.may_be_proven() {
-        // Count how many of the nodes in earlier racks copy, or will copy, from each donor.
+        // To spread the load, count how many nodes in the racks before this node's rack copy, or
+        // will copy, from each donor.
         for earlier in &replicas {
             if earlier.name == node.name {
                 break;
@@ -138,7 +140,8 @@ mod tests {
         }
         world.tick();
         assert_eq!(donors_of(&world, "ring-a-0"), ["ring-c-0"]);
-        // A stale donor is better than no donor.
+        // Once the up-to-date replica is gone, the stale replica is listed, because it is better
+        // than no donor.
         world.kill("ring-c-0");
         assert_eq!(donors_of(&world, "ring-a-0"), ["ring-b-0", "ring-c-0"]);
     }
@@ -207,8 +210,8 @@ mod tests {
         let firsts =
             ["ring-a-0", "ring-b-0", "ring-c-0"].map(|name| donors_of(&world, name)[0].clone());
         assert_eq!(firsts, ["ring-d-0", "ring-e-0", "ring-d-0"]);
-        // For a node that has its data, the ranking ignores load, so that its desired document does
-        // not keep changing.
+        // For a node that already has its data, the ranking ignores the donors' load. Otherwise the
+        // configuration that the operator sends to the node would keep changing.
         assert_eq!(donors_of(&world, "ring-d-0")[0], "ring-e-0");
     }
 

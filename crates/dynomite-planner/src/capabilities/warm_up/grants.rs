@@ -1,6 +1,6 @@
-//! A grant allows a node to serve without copying a donor: either with an empty store
-//! (`Bootstrap`), or with the data that it has (`AcceptLocal`). An administrator gives a grant with
-//! the annotation `accept-loss`.
+//! Decides which nodes get a *grant*, which is the operator's permission to serve without copying a
+//! donor. `Bootstrap` lets a node serve with an empty store, and `AcceptLocal` with the data that
+//! it has. An administrator can request `AcceptLocal` with the annotation `accept-loss`.
 
 use dynomite_api::Token;
 use dynomite_api::annotations::ANNOTATION_ACCEPT_LOSS;
@@ -16,22 +16,22 @@ pub(crate) fn grant(pass: &Pass<'_>, node: &Node<'_>) -> Option<Grant> {
     permission(pass, node).or_else(|| recovery::grant(pass, node))
 }
 
-/// The grant that follows from a fixed rule or from an administrator's annotation. It does not
-/// depend on which replica has the freshest data.
+/// The node's permission to serve without a donor, if a fixed rule or an administrator's annotation
+/// gives it. Unlike `recovery::grant`, this does not depend on which replica has the freshest data.
 fn permission(pass: &Pass<'_>, node: &Node<'_>) -> Option<Grant> {
     let pod_uid = node.pod_uid().to_owned();
     if is_alone(pass, node) {
         return Some(Grant::AcceptLocal { pod_uid });
     }
-    // A node remembers that it has used a grant only while the grant is in its document. So keep
-    // the grant until the annotation is removed.
+    // Keep sending a used grant until the annotation is removed, because the node remembers that it
+    // has used the grant only while the grant is in its desired state.
     let has_used = || {
         let proof = node.report.as_ref().map(|report| report.proof.kind);
         proof == Ok(ProofKind::AcceptedLocal)
     };
     if accepted_by_person(node) && (!has_proven_peer(pass.ring, node) || has_used()) {
-        // If recovery has just allowed another replica to serve, that grant must be withdrawn
-        // first.
+        // If automatic recovery has just allowed another replica to serve, wait until that grant is
+        // withdrawn. Otherwise two replicas could serve different data.
         let other = recovery::permitted(pass.ring, node.token);
         let is_free = other.is_none_or(|other| other.name == node.name);
         return is_free.then_some(Grant::AcceptLocal { pod_uid });
@@ -46,8 +46,8 @@ fn permission(pass: &Pass<'_>, node: &Node<'_>) -> Option<Grant> {
     }
     let has_record = tokens::has_record(pass.cluster, pass.observed);
     let never_served = pass.ring.served_since.is_none() && has_record && !pass.ring.serves();
-    // Withdraw the grant once the node has used it, and before the ring starts serving without the
-    // node.
+    // Withdraw the permission to start empty once the node has used it, and also before the ring
+    // starts serving without the node. Otherwise the node could later serve an empty store.
     let over = node.waits_for_gate()
         || matches!(
             serve_gate::readiness(pass),
@@ -56,9 +56,10 @@ fn permission(pass: &Pass<'_>, node: &Node<'_>) -> Option<Grant> {
     (never_served && !over).then_some(Grant::Bootstrap { pod_uid })
 }
 
-/// Whether the node has no replicas, and its files hold the ring's data. In a ring that has served,
-/// only an administrator may accept an empty volume. A removed rack counts as a replica even
-/// without pods, because it may have newer data.
+/// Whether the node may serve its own files, because it has no replicas and the files hold the
+/// ring's data. In a ring that has served, an empty volume does not qualify: only an administrator
+/// may accept it. A rack that was removed from the spec counts as a replica even without pods,
+/// because it may have newer data.
 fn is_alone(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     let was_empty = node.heard().is_some_and(ended_empty);
     pass.cluster.racks.len() == 1
@@ -74,8 +75,9 @@ fn has_proven_peer(ring: &Ring<'_>, node: &Node<'_>) -> bool {
     ring.peers_of(node).any(Node::proven)
 }
 
-/// Whether no node of a token has a proof or may still get one. An unreachable node, a store that
-/// is loading its files and a node with a grant may all still get a proof.
+/// Whether a token has no node with a proof, and no node that may still get a proof. A node may
+/// still get a proof if it is unreachable, if its store is loading its files, or if it has a grant
+/// (a permission to serve without a donor).
 pub(crate) fn is_lost(pass: &Pass<'_>, token: Token) -> bool {
     !pass
         .ring
@@ -93,7 +95,7 @@ pub(crate) fn may_get_proof(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     reads && !node.cannot_start("store") || node.may_be_proven() || may_use_grant(pass, node)
 }
 
-/// Whether a node has a grant that it may still use.
+/// Whether a node has a grant (a permission to serve without a donor) that it can still use.
 fn may_use_grant(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     let Ok(report) = node.report else {
         return false;
@@ -103,15 +105,15 @@ fn may_use_grant(pass: &Pass<'_>, node: &Node<'_>) -> bool {
         // Only a node with an empty store can use a `Bootstrap` grant.
         Some(Grant::Bootstrap { .. }) => report.store.as_ref().is_none_or(|s| s.keys == 0),
         Some(Grant::AcceptLocal { .. }) if is_alone(pass, node) => !node.store_is_broken(),
-        // A node uses an `AcceptLocal` grant only once. If it waits for a donor or a grant again,
-        // this grant is spent.
+        // A node uses an `AcceptLocal` grant only once. So if the node reports that it waits for a
+        // donor or a grant, it has already used this grant.
         Some(Grant::AcceptLocal { .. }) => report.awaiting != Some(Awaiting::DonorOrGrant),
     }
 }
 
-/// Removes `accept-loss` annotations that have had their effect, because a leftover would silently
-/// accept the next loss. They stay until the ring serves. They also stay during a restore, when a
-/// proof may refer to the old data.
+/// Removes `accept-loss` annotations that have had their effect, because a leftover annotation
+/// would silently accept the next loss of data. The annotations stay until the ring serves. They
+/// also stay during a restore, when a node's proof may still refer to the old data.
 pub(crate) fn remove_used_acceptances(pass: &Pass<'_>, step: &mut Step) {
     if !gate_is_open(pass) || pass.underway.restore().is_some() {
         return;
@@ -143,8 +145,8 @@ pub(crate) fn remove_used_acceptances(pass: &Pass<'_>, step: &mut Step) {
     }
 }
 
-/// Whether an administrator has accepted the data of exactly this pod, with the annotation
-/// `accept-loss`.
+/// Whether an administrator has allowed this pod to serve the data that it has, by setting the
+/// annotation `accept-loss` to the pod's UID.
 pub(crate) fn accepted_by_person(node: &Node<'_>) -> bool {
     let accepted = node.pod_annotation(ANNOTATION_ACCEPT_LOSS);
     accepted.is_some_and(|uid| uid == node.pod_uid())

@@ -1,10 +1,12 @@
-//! How a node gets the data that it serves. It normally copies a donor. A *grant* lets it serve
-//! without one, and the *gate* keeps the nodes of a new ring from serving until the ring as a whole
-//! may begin.
+//! Decides how a node gets the data that it serves. A node normally copies a donor. A *grant* from
+//! the operator lets it serve without a donor. The *gate* keeps the nodes of a new ring from
+//! serving until enough of them are ready.
 //!
 //! ```text
-//! never served: Bootstrap grants -> all wait for the gate -> served-since in the record -> gate open
-//! served:       donors; no proven node of a token left -> `recovery`: the freshest -> AcceptLocal
+//! new ring:     Bootstrap grants (start empty) -> all nodes wait for the gate
+//!               -> the operator saves the annotation served-since -> the gate is open
+//! has served:   copy a donor; if a token has no proven node left, `recovery` gives
+//!               the freshest replica an AcceptLocal grant (serve your own data)
 //! ```
 
 pub(crate) mod donors;
@@ -41,7 +43,8 @@ mod tests {
     fn nothing_is_granted_once_the_ring_has_served() {
         let mut world = FakeCluster::settled(3, 2);
         assert!(grants(&world).iter().all(Option::is_none));
-        // Even without the token record, the status and the volumes show that the ring has served.
+        // Delete the ConfigMap that records that the ring has served. No node may start empty even
+        // then, because the status and the volumes show the same fact.
         world.observed.config_maps.clear();
         assert!(grants(&world).iter().all(Option::is_none));
     }
@@ -80,7 +83,7 @@ mod tests {
         assert!(stalled(&world).contains(&format!(
             "kubectl annotate pod ring-b-0 --namespace data --overwrite dynomite.io/accept-loss={uid}"
         )));
-        // An annotation with another UID has no effect.
+        // An annotation whose value is not this pod's UID has no effect.
         annotate(&mut world, "ring-b-0", "another");
         assert!(grants(&world).iter().all(Option::is_none));
         annotate(&mut world, "ring-b-0", &uid);
@@ -90,7 +93,7 @@ mod tests {
             Some(ProofKind::AcceptedLocal)
         );
         assert_eq!(world.lives["ring-a-0"].proof, Some(ProofKind::WarmUp));
-        // The annotation is removed, so it does not accept the next loss.
+        // The operator has removed the annotation, so that it cannot accept the next loss of data.
         let pod = &world.observed.pods["ring-b-0"].metadata;
         let marks = pod.annotations.as_ref();
         assert!(marks.is_none_or(|marks| !marks.contains_key(ANNOTATION_ACCEPT_LOSS)));
@@ -225,7 +228,8 @@ mod tests {
         world.pass();
         world.pass();
         assert_eq!(grants(&world), [None]);
-        // The removed rack has no pod at the moment, but its StatefulSet is about to recreate it.
+        // A rack that was removed from the spec has no pod at the moment. It still counts as a
+        // replica, because its StatefulSet is about to recreate the pod.
         world.observed.pods.remove("ring-a-0");
         world.observed.reports.remove("ring-a-0");
         assert_eq!(grants(&world), [None]);

@@ -1,4 +1,4 @@
-//! Limits how many nodes copy at once, and decides which nodes queue.
+//! Limits how many nodes copy a donor at the same time, and decides which nodes must queue.
 
 use dynomite_api::contract::NodePhase;
 use jiff::Timestamp;
@@ -6,12 +6,13 @@ use jiff::Timestamp;
 use crate::plan::Pass;
 use crate::ring::{Node, Ring};
 
-/// How long a queued node waits at least if the operator stops updating it, in seconds. It may wait
-/// up to twice as long, because the deadline is rounded up to a multiple of this value.
+/// The minimum time, in seconds, for which a queued node postpones its warm-up if it hears no more
+/// from the operator. The node may wait up to twice as long, because the deadline is rounded up to
+/// a multiple of this value.
 pub(super) const QUEUE_WINDOW_SECONDS: i64 = 600;
 
-/// The earliest time at which a queued node may begin to copy. It is in the future, and the
-/// operator keeps postponing it while other nodes copy.
+/// The earliest time at which a queued node may begin to copy a donor, or `None` if the node need
+/// not queue. The operator keeps postponing this time while other nodes copy.
 pub(crate) fn turn(pass: &Pass<'_>, node: &Node<'_>) -> Option<Timestamp> {
     if !waits_for_turn(pass, node) {
         return None;
@@ -20,10 +21,10 @@ pub(crate) fn turn(pass: &Pass<'_>, node: &Node<'_>) -> Option<Timestamp> {
     Timestamp::from_second(window * QUEUE_WINDOW_SECONDS).ok()
 }
 
-/// Whether a node must queue before it copies. Running copies continue. Among the waiting nodes,
-/// those that have not failed come first, then those of tokens with the fewest ready nodes, then by
-/// rack and ordinal. Unreachable nodes and stuck stores take no place in the queue, because they
-/// would block it.
+/// Whether a node must queue before it copies a donor. Copies that have begun are never
+/// interrupted. Among the waiting nodes, nodes whose warm-up has not failed come first. Next,
+/// tokens with fewer ready nodes come first. Rack and ordinal break ties. Unreachable nodes and
+/// nodes with a stuck store take no place in the queue, because they would block it.
 pub(crate) fn waits_for_turn(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     let ring = pass.ring;
     if ring.served_since.is_none() || !is_to_copy(ring, node) {
@@ -36,7 +37,8 @@ pub(crate) fn waits_for_turn(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     };
     let own = rank(node);
     let running = ring.nodes.iter().filter(|other| other.warming_up()).count();
-    // Stuck nodes still queue behind each other.
+    // A healthy node does not wait for a node with a stuck store, but stuck nodes still queue
+    // behind each other.
     let counts = |other: &Node<'_>| node.store_is_stuck() || !other.store_is_stuck();
     let earlier = ring
         .nodes
@@ -46,7 +48,8 @@ pub(crate) fn waits_for_turn(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     running + earlier >= pass.cluster.max_parallel
 }
 
-/// Whether a node could begin to copy: it runs, has no proven data, and there is a donor.
+/// Whether a node could begin to copy a donor: the node runs and has no proof, and a replica of its
+/// token is proven.
 pub(crate) fn is_to_copy(ring: &Ring<'_>, node: &Node<'_>) -> bool {
     let unproven = node.report.is_ok() && !node.may_be_proven();
     let starts = unproven && !node.warming_up() && !node.terminating() && !node.held();

@@ -2,10 +2,10 @@
 //! module decides when the gate opens, and which nodes the ring does not wait for.
 //!
 //! ```text
-//! all nodes wait for the gate -----------------------+
-//! enough racks complete, the others blocked or late -+
+//! all nodes are ready -----------------------------------+
+//! enough racks are ready, the others are blocked or late +
 //!   v
-//! all permissions to begin empty taken back --> served-since in the record --> serve: true
+//! withdraw all permissions to start empty --> save the annotation served-since --> serve: true
 //! ```
 
 use dynomite_api::annotations::ANNOTATION_SERVED_SINCE;
@@ -21,9 +21,10 @@ use crate::ring::Node;
 /// serve without them.
 const GATE_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(60);
 
-/// Whether the gate should open because the ring already has data: some node has restored or
-/// accepted data, or a copy of the home, and every token has a node that waits for the gate. The
-/// other nodes can copy that data only once the ring serves.
+/// Whether a new ring should begin to serve because it already has data. That is so if every token
+/// has a node that is ready to serve, and some node has data from a backup, from the home, or
+/// accepted by an administrator. The ring must not wait for the other nodes, because they can copy
+/// that data only once the ring serves.
 fn has_data(pass: &Pass<'_>) -> bool {
     let ring = pass.ring;
     let has = |node: &Node<'_>| match node.report.as_ref().map(|report| report.proof.kind) {
@@ -39,13 +40,13 @@ fn has_data(pass: &Pass<'_>) -> bool {
 
 /// Whether a ring that has never served could begin to serve.
 pub(crate) enum Readiness {
-    /// Every node is ready, and waits only for the gate.
+    /// Every node is ready, and waits only for the operator's signal to serve.
     All,
     /// The ring can begin without the missing nodes. Either enough racks are ready and the others
     /// are blocked or late, or the ring has data that the missing nodes can only get by copying.
     WithoutMissing,
-    /// Not yet. If enough racks are ready, this is the time at which they stop waiting for the
-    /// rest.
+    /// The ring cannot begin yet. If enough racks are ready, this holds the time at which they stop
+    /// waiting for the other racks.
     NotBefore(Option<Timestamp>),
 }
 
@@ -90,9 +91,10 @@ fn at_gate_since(node: &Node<'_>) -> Option<Timestamp> {
     Some(report.proof.since.unwrap_or(report.since))
 }
 
-/// Whether the ring may serve. The token record decides, not the status, because the record is
-/// written first. So a crash between the two writes cannot leave a serving ring that still counts
-/// as empty. If a node already serves, the gate is open even if our copy of the record is stale.
+/// Whether the ring may serve. An annotation of the token record (the ring's ConfigMap of tokens)
+/// decides this, and not the status, because the operator writes the ConfigMap first. So a crash
+/// between the two writes cannot leave a serving ring that still counts as empty. If a node already
+/// serves, the answer is yes even if the operator's cached ConfigMap is stale.
 pub(crate) fn gate_is_open(pass: &Pass<'_>) -> bool {
     if pass.ring.serves() {
         return true;
@@ -148,8 +150,8 @@ mod tests {
             world.pass();
             most = most.max(granted(&world));
         }
-        // All grants are withdrawn, because a store that restarts now must not start empty a second
-        // time.
+        // All permissions to start empty are withdrawn, because a store that restarts now must not
+        // start empty a second time.
         assert_eq!((most, granted(&world)), (6, 0));
     }
 
@@ -162,8 +164,8 @@ mod tests {
         }
         let (began, waits) = (tokens_served(&world), world.reasons());
         assert!(began && waits.contains(&"ImageNotPulled"), "{waits:?}");
-        // The blocked node is repaired. It copies a replica, because the other nodes may have
-        // received writes meanwhile.
+        // The blocked node can start at last. It must copy a replica and not start empty, because
+        // the other nodes may have received writes meanwhile.
         world.blocked.clear();
         world.kill("ring-c-0");
         world.settle();
@@ -179,7 +181,8 @@ mod tests {
         }
         assert!(!tokens_served(&world));
         assert!(world.reasons().contains(&"ServeGate"));
-        // The pod is deleted. Its replacement has another UID, so it cannot use the old grant.
+        // The pod is deleted. Its replacement has another UID, so it cannot use the old pod's
+        // permission to start empty.
         let pod = world
             .observed
             .pods
@@ -194,7 +197,7 @@ mod tests {
     #[test]
     fn complete_racks_begin_after_a_while_and_a_late_node_gives_its_permission_back_first() {
         let mut world = FakeCluster::new(resource(3, 2));
-        // This node receives its document, but does not become ready.
+        // This node receives its desired state, but does not become ready.
         world.slow.push("ring-b-1".to_owned());
         let grant = |world: &FakeCluster| {
             let life = world.lives.get("ring-b-1");

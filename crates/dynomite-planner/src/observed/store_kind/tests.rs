@@ -255,8 +255,8 @@ fn an_old_sidecar_gets_no_document() {
     assert_eq!(targets(&world.plan(), StepName::Configure).len(), 2);
 }
 
-/// Whether the `StatefulSet`s get new images after the containers of the image check have exited
-/// with these results.
+/// Whether the `StatefulSet`s get new images after the pod that test-runs those images has
+/// finished. `store` and `engine_code` say how the pod's two containers exited.
 fn accepts_images(world: &mut FakeCluster, store: &Value, engine_code: i32) -> bool {
     set(world, "store.image", json!("store:2"));
     set(world, "dynomite.image", json!("engine:2"));

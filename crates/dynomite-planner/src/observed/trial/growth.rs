@@ -79,7 +79,8 @@ impl Growth {
 pub struct Packing<'a> {
     growth: &'a Growth,
     nodes: &'a [Node],
-    /// The pods of the ring's namespace, for affinity.
+    /// The other pods in the ring's namespace, against which pod affinity and anti-affinity are
+    /// checked.
     neighbours: Vec<Pod>,
     pods_by_node: BTreeMap<&'a str, Vec<Pod>>,
     placed: usize,
@@ -89,7 +90,8 @@ pub struct Packing<'a> {
 pub enum PackingStep<'a> {
     Fits,
     Refused(Obstacle),
-    /// Call [`Packing::add_pods_of`] for this Kubernetes node, and advance again.
+    /// The simulation needs the pods of this Kubernetes node. Pass them to
+    /// [`Packing::add_pods_of`], and call `advance` again.
     NeedsPodsOf(&'a str),
 }
 
@@ -170,7 +172,8 @@ mod tests {
 
     use super::*;
 
-    /// Two racks gain two pods each, with 1 GiB of memory and a volume of 10 GiB.
+    /// A rescale in which two racks gain two pods each. Each pod has 1 GiB of memory and a volume
+    /// of 10 GiB.
     fn growth() -> Growth {
         let store = json!({"name": "store", "resources": {"limits": {"memory": "1Gi"}}});
         let pod = from_value(json!({"spec": {"containers": [store]}})).expect("a pod");

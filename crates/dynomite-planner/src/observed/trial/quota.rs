@@ -1,4 +1,5 @@
-//! Checks quotas for a pod that replaces another pod. The old pod's usage counts as free.
+//! Checks whether a new pod fits into the `ResourceQuota`s when it replaces another pod. The old
+//! pod's usage counts as free.
 
 use std::collections::BTreeMap;
 
@@ -62,8 +63,8 @@ impl QuotaSeen {
                 .get(name)
                 .and_then(|used| quantity::parse(&used.0));
             let after = used.unwrap_or(0) - usage(goes, name) + asked;
-            // If the quota was lowered below its current usage, it refuses even a pod of the same
-            // size.
+            // Check even a new pod that is no larger than the old pod, because the quota may have
+            // been lowered below its current usage.
             (asked > 0 && after > quantity::parse(&hard.0)?).then_some((name, hard, asked))
         })?;
         let field = match name.strip_prefix("limits.") {

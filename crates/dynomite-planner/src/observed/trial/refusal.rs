@@ -14,7 +14,8 @@ pub enum Judgement {
     Comes,
     /// The pod could not be created even then.
     Refused(Obstacle),
-    /// The dry run itself is not allowed, and why.
+    /// The operator cannot do dry runs, for example because it has no permission. Holds the API
+    /// server's message.
     NotPossible(String),
     /// The error is not about the pod, so the dry run is retried.
     Again,
@@ -28,7 +29,7 @@ pub fn judge(
     comes: &Pod,
     quotas: &[QuotaSeen],
 ) -> Judgement {
-    // Kubernetes has not yet computed the usage of a newly created quota.
+    // Retry, because Kubernetes has not yet computed the usage of a newly created quota.
     if message.contains("status unknown for quota") {
         return Judgement::Again;
     }
@@ -44,7 +45,8 @@ pub fn judge(
     if mentions(&["cannot create resource", "does not support dry run"]) || code == 409 {
         return Judgement::NotPossible(short(message));
     }
-    // An unreachable webhook blocks every pod of the namespace.
+    // Count an unreachable admission webhook as a refusal too, because it blocks every pod of the
+    // namespace.
     let judged = mentions(&[
         "denied the request",
         "denied request",
@@ -59,7 +61,8 @@ pub fn judge(
     Judgement::Refused(Obstacle::new(why, remedy))
 }
 
-/// Classifies the error for an additional pod. No old pod is deleted, so no quota is freed.
+/// Classifies the error of a dry run for a pod that is added to the ring. No old pod is deleted, so
+/// an exceeded quota is always a refusal.
 pub fn judge_addition((code, message): (u16, &str), comes: &Pod) -> Judgement {
     if message.contains("exceeded quota: ") {
         return Judgement::Refused(Obstacle::new(
@@ -109,7 +112,8 @@ fn named(message: &str, spec: &PodSpec) -> String {
     text
 }
 
-/// How to fix the warning of a `StatefulSet` that cannot create a pod with this spec.
+/// Advice on how to fix the problem, given the warning Event of a `StatefulSet` that cannot create
+/// a pod with this spec.
 pub(crate) fn remedy_for_warning(warning: &str, spec: &PodSpec) -> Option<String> {
     remedy(&named(warning, spec), spec)
 }
@@ -150,8 +154,8 @@ fn remedy(message: &str, spec: &PodSpec) -> Option<String> {
     })
 }
 
-/// The spec fields with the amount that a `LimitRange` refuses, as in `maximum memory usage per
-/// Container is 1Gi, but limit is 2Gi`.
+/// Names the fields of the spec that hold the amount which a `LimitRange` has refused. `message` is
+/// the refusal, such as `maximum memory usage per Container is 1Gi, but limit is 2Gi`.
 fn fields_of(message: &str, spec: &PodSpec) -> String {
     let resource = ["cpu", "memory"]
         .into_iter()

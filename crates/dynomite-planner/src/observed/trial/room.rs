@@ -116,8 +116,9 @@ pub fn candidates<'a>(
         .collect())
 }
 
-/// The resource of which a Kubernetes node has too little free for the pod `comes`. The replaced
-/// pod (UID `goes`) and pods that can be preempted are not counted.
+/// The resource, such as memory, that a Kubernetes node is short of for the new pod `comes`; `None`
+/// if the pod fits. The resources of the replaced pod (UID `goes`) and of pods that can be
+/// preempted count as free.
 pub fn lacks_room(
     place: &CandidateNode<'_>,
     there: &[Pod],
@@ -247,7 +248,7 @@ pub(super) fn selects(selector: &LabelSelector, pod: &Pod) -> bool {
     pairs.all(|(key, wanted)| value(key) == Some(wanted)) && expressions.all(holds)
 }
 
-/// The problem and its fix, if a rack is in a zone that has no machines.
+/// If a rack's zone has no Kubernetes nodes, returns a description of that problem and its fix.
 pub(crate) fn zone_without_nodes(
     rack: &str,
     zone: &str,
@@ -257,7 +258,8 @@ pub(crate) fn zone_without_nodes(
         .values()
         .filter_map(|host| host.zone.as_deref())
         .collect();
-    // If no Kubernetes node has a zone label, the dry run reports that instead.
+    // Report nothing if no Kubernetes node has a zone label at all, because the dry run reports
+    // that case.
     let misses = !zones.is_empty() && !zones.contains(zone);
     misses.then(|| {
         let there = zones.into_iter().collect::<Vec<_>>().join(", ");

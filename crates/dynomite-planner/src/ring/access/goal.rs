@@ -1,5 +1,6 @@
-//! The passwords, users and certificates that a ring is to require, in the form in which the access
-//! record stores them.
+//! Defines the *goal* of a ring's access settings: the passwords, users and certificates that the
+//! ring should require. The operator stores the goal in the access record, a Secret that tracks
+//! their rotation.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,8 @@ use dynomite_protocol::limits::MAX_USER_WORDS;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// What the ring requires once every rotation is complete. The default value requires nothing.
+/// The passwords, users and TLS that the ring requires once every rotation is complete. The default
+/// value requires nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Goal {
@@ -26,8 +28,8 @@ pub(crate) struct Goal {
     pub(crate) client_certificate_required: bool,
     pub(crate) peer_tls_required: bool,
     pub(crate) peer_authorities: String,
-    /// The parts of `peer_authorities`, keyed by the Secret that each comes from. Empty in a record
-    /// of format 1.
+    /// The parts of `peer_authorities`, keyed by the Secret that each comes from. Empty if the goal
+    /// was saved by an older release (format 1).
     pub(crate) peer_secrets: BTreeMap<String, String>,
     pub(crate) netflix: Option<NetflixEncryption>,
 }
@@ -62,7 +64,8 @@ pub(crate) struct UserLine {
     /// The hashes of the user's passwords.
     #[serde(serialize_with = "all_revealed")]
     pub(crate) hashes: Vec<Hidden>,
-    /// The file that the line is from, as `Secret/NAME/ENTRY`; `None` in a record of format 1.
+    /// The Secret entry that the line comes from, as `Secret/NAME/ENTRY`. `None` if the line was
+    /// saved by an older release (format 1).
     pub(crate) file: Option<String>,
 }
 

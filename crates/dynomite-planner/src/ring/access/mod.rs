@@ -1,9 +1,9 @@
-//! The access settings (passwords, users and TLS) in the desired documents, and whether each node
-//! enforces them.
+//! Decides which access settings (passwords, users and TLS) the operator sends to the nodes, and
+//! checks whether each node enforces them.
 //!
-//! A new node gets no document until the access settings are known, unless its ring has already
-//! served without passwords or TLS. Nodes start to refuse peers without TLS only once no peer
-//! connection is in plaintext.
+//! A new node gets no configuration at all until the access settings are known, unless its ring has
+//! already served without passwords or TLS. Nodes start to refuse peers without TLS only once no
+//! peer connection is in plaintext.
 
 mod goal;
 mod record;
@@ -18,19 +18,20 @@ use crate::spec::{Cluster, SourceName};
 pub(crate) use goal::{Goal, ServerCertificate, UserLine, Users};
 pub(crate) use record::{AccessProgress, AccessRecord, Binding};
 
-/// The key of the access record in its Secret.
+/// The key under which a Secret stores the access record: the ring's passwords and certificates,
+/// and the progress of their rotation.
 pub(crate) const RECORD_ENTRY: &str = "record.json";
 
 #[derive(Clone, Debug, Default)]
 pub(crate) enum RingAccess {
-    /// The ring has no record and needs none.
+    /// The ring requires neither passwords nor TLS, so it has no access record and needs none.
     #[default]
     Open,
-    /// The spec asks for passwords or TLS, and there is no record yet.
+    /// The spec asks for passwords or TLS, but the operator has not written the access record yet.
     Unrecorded,
-    /// The record cannot be used, and why.
+    /// The access record cannot be used. The text says why.
     Unknown(String),
-    /// The record, and the access settings for the nodes that follow from it.
+    /// The access record, and the settings for the nodes that are derived from it.
     Recorded(Box<(AccessRecord, NodeAccess)>),
 }
 
@@ -82,7 +83,7 @@ impl RingAccess {
         }
     }
 
-    /// The access settings for a node's desired document; `None` leaves the node's settings
+    /// The access settings that the operator sends to a node; `None` leaves the node's settings
     /// unchanged.
     pub(crate) fn for_node(&self, report: &NodeReport) -> Option<NodeAccess> {
         match self {
@@ -92,8 +93,8 @@ impl RingAccess {
         }
     }
 
-    /// Whether a node must not get a desired document yet, because it would start without access
-    /// control.
+    /// Whether the operator must not send a node its configuration yet, because the node would
+    /// start without access control.
     pub(crate) fn holds_back(
         &self,
         cluster: &Cluster,
@@ -108,8 +109,8 @@ impl RingAccess {
         matches!(self, Self::Recorded(recorded) if recorded.1.needs_access_file())
     }
 
-    /// Whether a node may still enforce outdated access settings. A pod that the operator cannot
-    /// reach may still have client connections.
+    /// Whether a node may still enforce outdated access settings. An unreachable pod can count too,
+    /// because it may still have client connections.
     pub(crate) fn may_be_outdated(&self, node: &Node<'_>) -> bool {
         if node.report.is_err() {
             let has_changed = self.record().is_some_and(|it| it.unconfirmed.is_some());
@@ -127,7 +128,8 @@ impl RingAccess {
             }
         };
         let Ok(report) = node.report else {
-            // An unreachable pod that is still in the Services may be serving with any settings.
+            // Count an unreachable pod as not updated if it is still in the Services, because it
+            // may be serving with any settings.
             return late_if(node.pod_ready());
         };
         let Some(id) = self.id() else {
@@ -164,8 +166,8 @@ fn held_id(report: &NodeReport) -> Option<&str> {
 }
 
 /// Whether the status and the nodes show that the ring has served without passwords or TLS. Only
-/// such a ring introduces them gradually. Any other ring requires them from the start, so losing
-/// the access record never opens a ring.
+/// such a ring introduces them gradually. Any other ring requires them from the start. So if the
+/// Secret with the saved access settings is lost, a secured ring never becomes unsecured.
 pub(crate) fn was_open(cluster: &Cluster, observed: &Observed) -> bool {
     cluster.served_since.is_some() && !was_closed(cluster, observed)
 }
@@ -183,7 +185,8 @@ fn was_closed(cluster: &Cluster, observed: &Observed) -> bool {
 }
 
 /// Whether a new ring must wait because its `NetworkPolicy` does not exist yet. A ring that has
-/// served does not wait and keeps repairing its nodes, because its other nodes are exposed anyway.
+/// served does not wait, and still starts replacement nodes, because its other nodes are exposed
+/// anyway.
 pub(crate) fn awaits_policy(cluster: &Cluster, observed: &Observed) -> bool {
     let settings = cluster.spec.network_policy.as_ref();
     settings.is_some_and(|policy| policy.enabled)
@@ -192,7 +195,7 @@ pub(crate) fn awaits_policy(cluster: &Cluster, observed: &Observed) -> bool {
         && has_served_itself(cluster, observed) != Some(true)
 }
 
-/// An object that is known to exist, and to belong to this ring.
+/// Returns the named object, if it is known to exist and to belong to this ring.
 fn own_object<'a>(
     cluster: &Cluster,
     observed: &'a Observed,

@@ -9,11 +9,12 @@
 //! new goal ────────────────────────▶ published ──────────────────────▶ only the goal is accepted
 //! ```
 //!
-//! The record is a Secret. So a rotation survives a restart of the operator, and new pods get the
-//! last good values while a Secret that the spec refers to is invalid.
+//! The operator stores the record in a Secret. So a rotation survives a restart of the operator.
+//! Also, if a Secret that the spec refers to becomes invalid, new pods still get the last good
+//! values.
 //!
 //! Format 2 adds the file of each user, the Secret of each peer CA, and `unconfirmed`. In a record
-//! of format 1 these are unknown, and the next pass that can read the files fills them in.
+//! of format 1 these are unknown, and the next reconcile that can read the files fills them in.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +31,8 @@ use crate::helpers::digest;
 
 /// The version of the record's format.
 const FORMAT: u32 = 2;
-/// How many overlaps may run at once. The oldest ends early if there are more.
+/// How many old passwords or TLS settings may be in their grace period (overlap) at once. If there
+/// are more, the oldest grace period ends early.
 const MAX_OVERLAPS: usize = 256;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,13 +52,13 @@ pub(crate) struct AccessRecord {
     /// The certificate that the nodes present to clients.
     pub(crate) serving: Option<ServerCertificate>,
     pub(crate) peer_tls_required: bool,
-    /// The users whose permissions have changed since all nodes last confirmed the record; `None`
-    /// if nothing has changed. This is the only way to know whether an unreachable node has
-    /// outdated settings.
+    /// The users whose permissions have changed since all nodes last confirmed their access
+    /// settings; `None` if no setting has changed since then. This is the only way to know whether
+    /// an unreachable node has outdated settings.
     pub(crate) unconfirmed: Option<BTreeSet<String>>,
 }
 
-/// The values that an application needs besides the address.
+/// What an application needs in order to connect, besides the ring's address.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Binding {
     #[serde(serialize_with = "revealed_if_any")]
@@ -68,7 +70,8 @@ pub(crate) struct Binding {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Overlap {
     of: Earlier,
-    /// When the overlap began; `None` until the new value is published to applications.
+    /// When the grace period for the old value began; `None` until the new value is in the Secret
+    /// for applications.
     since: Option<Timestamp>,
 }
 
@@ -88,23 +91,24 @@ enum Earlier {
     Authorities,
 }
 
-/// The state of the ring when the record advances.
+/// What the nodes and the Secret for applications have already adopted. It decides whether a
+/// rotation of passwords or certificates may take its next step.
 #[derive(Clone, Copy, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct AccessProgress {
-    /// Every node that may be serving enforces the current record.
+    /// Every node that may be serving enforces the current access settings.
     pub(crate) nodes_follow: bool,
-    /// Every other pod that may be running also enforces the record, even a pod that is unreachable
-    /// and not ready.
+    /// Every other pod that may be running also enforces those settings, even a pod that is
+    /// unreachable and not ready.
     pub(crate) is_confirmed: bool,
     /// No serving node has a peer connection without TLS.
     pub(crate) links_have_tls: bool,
-    /// The Secret for applications contains the record's published values.
+    /// The Secret for applications really contains the values in `AccessRecord::published`.
     pub(crate) is_published: bool,
 }
 
 impl AccessRecord {
-    /// The record of a ring that requires neither passwords nor TLS.
+    /// The access record of a ring that requires neither passwords nor TLS.
     pub(crate) fn open(salt: Hidden, overlap_seconds: u32) -> Self {
         Self {
             format: FORMAT,
@@ -119,7 +123,8 @@ impl AccessRecord {
         }
     }
 
-    /// The record of a ring that enforces its goal from the start, without an overlap.
+    /// The access record of a ring that enforces `goal` from the start, without a grace period for
+    /// older settings.
     pub(crate) fn at_goal(self, goal: Goal) -> Self {
         let mut record = Self {
             serving: goal.certificate.clone(),
@@ -131,7 +136,7 @@ impl AccessRecord {
         record
     }
 
-    /// Reads a record. The error never quotes the text, which holds secrets.
+    /// Parses an access record. The error never quotes the text, which holds secrets.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let value: serde_json::Value = serde_json::from_str(text).unwrap_or_default();
         match value["format"].as_u64() {
@@ -149,16 +154,18 @@ impl AccessRecord {
     }
 
     pub(crate) fn text(&self) -> Hidden {
-        // Strings, numbers and maps with string keys always serialise.
+        // Ignoring the error is safe, because strings, numbers and maps with string keys always
+        // serialise.
         serde_json::to_string(self).unwrap_or_default().into()
     }
 
-    /// Whether the ring demands nothing, and no change is under way.
+    /// Whether the ring requires neither passwords nor TLS, and no change of that is under way.
     pub(crate) fn is_open(&self) -> bool {
         *self == Self::open(self.salt.clone(), self.overlap_seconds)
     }
 
-    /// Whether the goal still has to be published in the Secret for applications.
+    /// Whether the Secret for applications must still get the password and the CAs that the spec
+    /// asks for.
     pub(crate) fn is_unpublished(&self) -> bool {
         self.published != self.wanted_binding()
     }
@@ -191,8 +198,8 @@ impl AccessRecord {
         self.overlaps.drain(..surplus);
     }
 
-    /// The values to publish. Applications must trust both the current certificate and the next
-    /// one.
+    /// The values that belong in the Secret for applications. They include the CAs of both the
+    /// current certificate and the next one, because applications must trust both.
     fn wanted_binding(&self) -> Binding {
         let authorities = self.goal.certificate.as_ref().map(|coming| {
             let shown = self.serving.iter().flat_map(|shown| &shown.authorities);
@@ -205,7 +212,8 @@ impl AccessRecord {
         }
     }
 
-    /// The record after the next step towards `goal`.
+    /// Returns this record after the next step of the rotation towards `goal`, the settings that
+    /// the spec asks for.
     pub(crate) fn advanced(
         &self,
         goal: Goal,
@@ -225,8 +233,8 @@ impl AccessRecord {
         next.overlaps = next.overlaps.iter().filter(running).cloned().collect();
         next.take_goal(goal, now);
         next.choose_certificate(now);
-        // The nodes' reports refer to the previous record, so they count only if the nodes'
-        // settings are unchanged.
+        // Rely on the nodes' confirmations only if their settings are unchanged in `next`, because
+        // the nodes have confirmed the previous settings.
         let nodes_follow = progress.nodes_follow && next.for_nodes() == self.for_nodes();
         if nodes_follow && next.is_unpublished() {
             next.publish();
@@ -254,12 +262,12 @@ impl AccessRecord {
         changed.map(|(name, _)| name.to_owned()).collect()
     }
 
-    /// Adopts a new goal. If a user other than `default` gets a new password, the old one stays
-    /// valid during the overlap. A user that is removed, is disabled or has no password loses its
-    /// old passwords at once and permanently.
+    /// Adopts the new settings that the spec asks for. If a user other than `default` gets a new
+    /// password, the old password stays valid for the grace period (overlap). A user that is
+    /// removed, is disabled or has no password loses its old passwords at once and permanently.
     fn take_goal(&mut self, mut goal: Goal, now: Timestamp) {
-        // If client certificates replace all passwords, keep the passwords until TLS is required.
-        // Only then are certificates enforced.
+        // If client certificates replace all passwords, keep the passwords until TLS is required,
+        // because certificates are enforced only from then on.
         let has_no_logins = goal.password.is_none() && goal.users.is_empty();
         if goal.client_certificate_required && has_no_logins && !self.requires_client_tls() {
             goal.keep_logins_of(&self.goal);
@@ -283,7 +291,8 @@ impl AccessRecord {
         });
     }
 
-    /// Switches the nodes to the goal's certificate once every application that uses TLS trusts it.
+    /// Switches the nodes to the new certificate once every application that uses TLS can be
+    /// expected to trust it.
     fn choose_certificate(&mut self, now: Timestamp) {
         let is_used = self.published.authorities.is_some() || self.overlaps_with(&Earlier::Tls);
         let may_change = match (&self.serving, &self.goal.certificate) {
@@ -372,8 +381,8 @@ impl AccessRecord {
         self.goal.client_certificate_required && self.requires_client_tls()
     }
 
-    /// The access settings for the nodes. They accept the goal, the published values, and old
-    /// values whose overlap has not ended.
+    /// The access settings for the nodes. The nodes accept the values that the spec asks for, the
+    /// values in the Secret for applications, and old values that are still in their grace period.
     pub(crate) fn for_nodes(&self) -> NodeAccess {
         let goal = &self.goal;
         let users: String = self.lines().map(|(_, line)| line).collect();
@@ -414,7 +423,8 @@ fn hash(password: &Hidden) -> Hidden {
     password_hash(password.reveal().as_bytes()).into()
 }
 
-/// Whether the nodes refuse peers without TLS after the next step of this record.
+/// Whether the nodes should refuse peers without TLS. They start to do so only once all nodes have
+/// the current settings, and all peer connections use TLS.
 pub(super) fn is_required(record: &AccessRecord, nodes_follow: bool, links_have_tls: bool) -> bool {
     let may_require = record.peer_tls_required || (nodes_follow && links_have_tls);
     record.goal.peer_tls_required && may_require

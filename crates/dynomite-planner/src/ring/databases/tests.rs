@@ -1,4 +1,4 @@
-//! Tests of when a ring gets databases 1 to 15, and that they stay on the same token.
+//! Tests when a ring gets databases 1 to 15, and that they stay on the same token.
 
 use dynomite_api::contract::{NodeReport, StoreKind};
 use dynomite_api::crd::{self, ConditionType, Headline, NodeHints};
@@ -26,7 +26,7 @@ fn serving(racks: usize, nodes: u32) -> FakeCluster {
     world
 }
 
-/// The groups for databases 1 to 15 in the desired documents, without duplicates.
+/// The token that each node was told holds databases 1 to 15, without duplicates.
 fn named(world: &FakeCluster) -> Vec<Option<u32>> {
     let pods = world.observed.pods.keys();
     let documents = pods.filter_map(|it| world.lives.get(it)?.desired.as_ref());

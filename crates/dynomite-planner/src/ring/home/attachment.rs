@@ -1,4 +1,4 @@
-//! `spec.home.detached`, and which nodes get links to other datacenters.
+//! Implements `spec.home.detached`, and decides which nodes may connect to other datacenters.
 
 use dynomite_api::Token;
 
@@ -12,8 +12,8 @@ use crate::wait::Notice;
 pub(super) enum Attachment {
     #[default]
     Attached,
-    /// New local writes are refused, and the links stay open to deliver the pending writes to the
-    /// home.
+    /// The ring is about to detach. It acknowledges no more writes locally, but stays connected to
+    /// deliver its pending writes to the home.
     Delivering,
     Detached,
 }
@@ -28,7 +28,8 @@ impl Attachment {
         if !follows || !cluster.spec.home.as_ref().is_some_and(|it| it.detached) {
             return Self::Attached;
         }
-        // A node that is down or unreachable may have pending writes that its replicas do not have.
+        // Do not detach while a node is down or unreachable, because it may have writes for the
+        // home that its replicas do not have.
         let is_unknown = journals::last_status(cluster).is_some()
             && ring
                 .all()
@@ -43,13 +44,13 @@ impl Attachment {
 
 /// Whether the replicas of a token may connect to other datacenters. Their ring map (the assignment
 /// of key ranges to tokens) must match the home's. Otherwise they would send writes to a token that
-/// does not own the keys, and would replicate the deletion of keys that they still serve.
+/// does not own the keys. They would also replicate the deletion of keys that they still serve.
 pub(crate) fn has_links(ring: &Ring<'_>, id: Token) -> bool {
     ring.home.attachment != Attachment::Detached
         && (!placement::is_joining(ring) || placement::is_new_group(ring, id))
 }
 
-/// Why the links are closed on purpose.
+/// The status message that explains why the ring is deliberately not connected to its home.
 pub(super) fn closed_links(ring: &Ring<'_>) -> Option<Notice> {
     if ring.home.attachment == Attachment::Detached {
         let message = "writes and quorum reads fail, because this ring is detached from its home; DC_ONE reads get old data. If `kubectl dynomite scale` was interrupted, run it again. Otherwise run `kubectl dynomite join` to follow the home again";

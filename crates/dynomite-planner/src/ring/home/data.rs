@@ -1,8 +1,9 @@
-//! Where a token's data comes from when there is a home.
+//! Decides where a token gets its data from when several datacenters are linked and one is the
+//! home.
 //!
-//! A token in a following datacenter never begins empty: one replica copies the home, and the other
-//! replicas copy that one. A home begins empty only if no other datacenter has data, because they
-//! would all replace their data with the empty home's.
+//! A token in a follower datacenter never starts empty. One replica copies the home, and the other
+//! replicas copy that replica. A home starts empty only if no other datacenter has data, because
+//! the other datacenters would all replace their data with the empty home's.
 
 use dynomite_api::Token;
 use dynomite_api::annotations::ANNOTATION_ACCEPT_LOSS;
@@ -45,8 +46,9 @@ pub(super) fn has_local_donor(ring: &Ring<'_>, token: Token) -> bool {
     })
 }
 
-/// Whether a following token has never had the home's data. The status remembers a completed copy,
-/// because nodes can lose their data or become unreachable.
+/// Whether a token of a follower datacenter has never had the home's data. The status remembers a
+/// completed copy, because the nodes cannot always show it: they can lose their data or become
+/// unreachable.
 pub(super) fn awaits_first_copy(cluster: &Cluster, ring: &Ring<'_>, token: Token) -> bool {
     let status = cluster.status_home.as_ref();
     let has_copied =
@@ -71,16 +73,17 @@ pub(crate) fn may_begin(cluster: &Cluster, ring: &Ring<'_>, token: Token) -> boo
         && risk_of_beginning(cluster, ring, token).is_none()
 }
 
-/// Why a new home must not begin yet. It may replace a lost ring, in which case another datacenter
-/// has the only copy of the data.
+/// Why a token of a new home must not start serving yet. The new ring may be the replacement for a
+/// lost ring, and then another datacenter has the only copy of the data.
 pub(super) fn risk_of_beginning(
     cluster: &Cluster,
     ring: &Ring<'_>,
     token: Token,
 ) -> Option<Notice> {
     ring.home.desired?;
-    // Skip the check once a local replica has begun: the other datacenters learn the epoch from
-    // that replica, and would then look like holders of older data.
+    // Skip the check once a local replica has started with data. The other datacenters learn the
+    // home's epoch (its generation number) from that replica, and would then wrongly seem to have
+    // data of an earlier home.
     if cluster.accepts_loss() || ring.home.is_followed_by(token) || has_local_donor(ring, token) {
         return None;
     }
@@ -105,8 +108,9 @@ pub(super) fn risk_of_beginning(
     Some(Notice::waits(reason::AWAITING_DATACENTER, message))
 }
 
-/// Why a following ring does not accept a changed link to its home. A home that was recreated
-/// without its `remoteDatacenters` has begun empty, and its new CA is the only sign of that.
+/// Why a follower ring refuses changed connection settings for its home, if they have a new CA. A
+/// home that was recreated without its `remoteDatacenters` has started empty, and its new CA is the
+/// only sign of that.
 pub(crate) fn risk_of_link(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -135,7 +139,8 @@ pub(crate) fn risk_of_link(
     })
 }
 
-/// Whether the best replica of a home has lost the token's data, which other datacenters may still have.
+/// Whether `node`, the best replica of a token in the home, has lost the token's data. If it
+/// served, the other datacenters would replace their own copies with its empty or partial data.
 pub(crate) fn would_spread_loss(cluster: &Cluster, node: &Node<'_>, ended_empty: bool) -> bool {
     let is_partial = node.store().is_some_and(|it| it.role == StoreRole::Replica);
     cluster.spec.home.is_some()
@@ -143,8 +148,8 @@ pub(crate) fn would_spread_loss(cluster: &Cluster, node: &Node<'_>, ended_empty:
         && (is_partial || node.keys() == 0 && !ended_empty)
 }
 
-/// The notice that asks an administrator to decide about a token that has lost its data in the
-/// home. `command` accepts the loss.
+/// The status message that asks an administrator to decide about a token whose data the home has
+/// lost. `command` is the `kubectl` command that accepts the loss.
 pub(crate) fn loss_notice(token: Token, command: &str) -> Notice {
     let message = format!(
         "token {token} has lost its data in the home, and another datacenter may still have it. To keep that data, run `kubectl dynomite promote --force` on the ring there, which loses the writes of all tokens that have not arrived there. To discard it in all datacenters: {command}"

@@ -1,4 +1,5 @@
-//! The status and the warnings about pending local writes.
+//! Builds the status and the warnings about *local writes*, which a follower datacenter
+//! acknowledges itself. They are *pending* in a queue, the *journal*, until the home confirms them.
 
 use std::collections::BTreeMap;
 
@@ -17,8 +18,8 @@ use crate::spec::Cluster;
 use crate::wait::Notice;
 
 const NEARLY_FULL_PERCENT: u64 = 75;
-/// A journal counts as full below 100 %, because it refuses a write that would not fit, and so may
-/// never reach its size.
+/// The fill level from which a journal counts as full. It is below 100 %, because a journal refuses
+/// a write that would not fit, and so may never reach its size.
 const FULL_PERCENT: u64 = 98;
 
 const MORE_ROOM: &str = "Repair the link or the home, or raise spec.home.journalSize. If status.home.localWrites.journalBytes stays lower, raise the engine's memory limit or the volume's size";
@@ -33,8 +34,8 @@ pub(super) fn writes_locally(ring: &Ring<'_>, token: Token) -> bool {
         .any(|it| it.is_on)
 }
 
-/// Whether a node has local writes that the home has not confirmed, or still accepts new local
-/// writes.
+/// Whether a node has locally acknowledged writes that the home has not confirmed, or still
+/// acknowledges new writes locally.
 pub(crate) fn has_pending(cluster: &Cluster, ring: &Ring<'_>) -> bool {
     let mut reports = ring.all().filter_map(Node::local_writes);
     reports.any(|it| it.is_on || it.pending > 0)
@@ -45,16 +46,16 @@ pub(crate) fn last_status(cluster: &Cluster) -> Option<&LocalWritesStatus> {
     cluster.status_home.as_ref()?.local_writes.as_ref()
 }
 
-/// The command that consents to discarding the pending writes; `None` once an administrator has run
-/// it for the current generation of the spec.
+/// The command with which an administrator agrees to discard the writes that the home has not
+/// confirmed. `None` once the administrator has run it for the current generation of the spec.
 pub(crate) fn missing_consent(cluster: &Cluster) -> Option<String> {
     let consent = format!("pending-writes-{}-{}", cluster.generation, cluster.id.uid);
     (cluster.loss_accepted_for.as_ref() != Some(&consent))
         .then(|| cluster.annotate_command(ANNOTATION_ACCEPT_LOSS, &consent))
 }
 
-/// The exact statistics of a ring's local writes. The replicas of a token report the same writes,
-/// so the highest value among them is used.
+/// The exact statistics of the writes that a follower ring acknowledges locally. The replicas of a
+/// token report the same writes, so the highest value among them is used.
 pub fn local_write_figures<'a>(
     engines: impl Iterator<Item = (Token, &'a EngineFacts)>,
     journal_bytes: Option<u64>,
@@ -93,8 +94,8 @@ pub fn local_write_figures<'a>(
     }
 }
 
-/// The statistics for the status. Pending writes count as zero unless some are overdue, because a
-/// few are in flight under any load.
+/// The statistics of locally acknowledged writes, for the status. Writes that wait for the home
+/// count as zero unless some are overdue, because a few are in flight under any load.
 fn figures(ring: &Ring<'_>) -> LocalWritesStatus {
     let exact = local_write_figures(ring.engines(), ring.home.journal_bytes);
     if ring.all().any(Node::has_overdue_writes) {
@@ -109,8 +110,8 @@ fn figures(ring: &Ring<'_>) -> LocalWritesStatus {
     }
 }
 
-/// The status of local writes. Updates are rate-limited, except when writes become overdue or stop
-/// being overdue.
+/// The status of the writes that this ring acknowledges locally. Updates are rate-limited, except
+/// when the home's confirmations become overdue or stop being overdue.
 pub(super) fn status(
     ring: &Ring<'_>,
     before: Option<LocalWritesStatus>,
@@ -124,7 +125,8 @@ pub(super) fn status(
         changed_at: shown.changed_at.clone(),
         ..figures(ring)
     };
-    // A token whose engines are all unreachable may still have pending writes.
+    // Report zero pending writes only if every token has reported, because a token whose engines
+    // are all unreachable may still have some.
     let is_reported = |token: &Token| {
         ring.holders(*token)
             .any(|node| node.local_writes().is_some())

@@ -1,4 +1,5 @@
-//! Sums up the engines' reports on another datacenter.
+//! Sums up what the engines report about the reachability and the replication lag of another
+//! datacenter.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +8,11 @@ use dynomite_api::contract::{EngineFacts, RemoteFacts, RemoteLag};
 
 use crate::ring::Ring;
 
-/// A shorter lag or disconnection is not reported. It is normal under load and during a reconnect.
+/// A lag or a disconnection is reported only if it lasts this long. A shorter one is normal under
+/// load and during a reconnect.
 pub(super) const LAG_THRESHOLD_SECONDS: u64 = 5;
 
-/// The state of another datacenter, over all tokens.
+/// The reachability and the replication lag of another datacenter, over all tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DatacenterLag {
     /// Whether every token reaches the datacenter.

@@ -1,6 +1,7 @@
-//! When `spec.home.localWrites` goes into the desired documents, and how large the journals of
-//! pending writes are. Once enabled, the setting stays whatever the nodes report, because clients
-//! need it most during an outage.
+//! Decides when the nodes get `spec.home.localWrites`, with which a follower datacenter
+//! acknowledges writes itself. Also sizes the *journals*, the queues in which those writes wait for
+//! the home. Once enabled, the setting stays whatever the nodes report, because clients need it
+//! most during an outage.
 
 use super::attachment::Attachment;
 use super::placement;
@@ -13,7 +14,8 @@ use crate::wait::Notice;
 
 const JOURNAL_DEFAULT: u64 = 64 << 20;
 const JOURNAL_LEAST: u64 = 1 << 20;
-/// An engine's memory for its log, and for its code and connections.
+/// The bytes of memory that an engine needs for its replication log (`ENGINE_LOG`), and for its
+/// code and connections (`ENGINE_BASE`).
 const ENGINE_LOG: u64 = 64 << 20;
 const ENGINE_BASE: u64 = 32 << 20;
 /// A journal's size is at most the engine's spare memory divided by `MEMORY_SHARE`, and the
@@ -22,7 +24,8 @@ const ENGINE_BASE: u64 = 32 << 20;
 const MEMORY_SHARE: u64 = 2;
 const VOLUME_SHARE: u64 = 8;
 
-/// The size of the journals, if the engines are to write locally.
+/// The size of each journal in bytes, or `None` if the engines should not acknowledge writes
+/// locally.
 pub(super) fn desired(cluster: &Cluster, ring: &Ring<'_>) -> Option<u64> {
     let home = cluster
         .spec
@@ -37,9 +40,9 @@ pub(super) fn desired(cluster: &Cluster, ring: &Ring<'_>) -> Option<u64> {
         .then(|| fitted(cluster, ring, declared.unwrap_or(JOURNAL_DEFAULT)))
 }
 
-/// Whether local writes are turned off for now. A ring that is being detached or deleted must drain
-/// its pending writes. And while the ring map changes, a write could be delivered to a token that
-/// no longer owns its key.
+/// Whether the ring must stop acknowledging writes locally for now. A ring that is being detached
+/// or deleted must first deliver its pending writes to the home. And while key ranges move between
+/// tokens, a write could be delivered to a token that no longer owns its key.
 fn is_suspended(cluster: &Cluster, ring: &Ring<'_>) -> bool {
     let awaits_map =
         ring.tokens.by_ordinal.len() != cluster.tokens.len() && !has_begun(cluster, ring);
@@ -59,15 +62,17 @@ fn has_begun(cluster: &Cluster, ring: &Ring<'_>) -> bool {
         || logs.any(|it| it.local_writes.is_some())
 }
 
-/// A node that is not known to support local writes, and so may ignore those of its peers.
+/// Finds a node that is not known to support `spec.home.localWrites`. Such a node may ignore the
+/// writes that its peers acknowledge locally.
 fn unaware<'r>(ring: &'r Ring<'_>) -> Option<&'r Node<'r>> {
     ring.all()
         .find(|node| node.supports(Feature::LocalWrites) != Some(true))
 }
 
-/// Reduces the journal size to what fits the memory and the volumes. Each replica keeps the writes
-/// of all racks, so the engine with the lowest memory limit decides. A pod's limit may come from an
-/// earlier spec, or from its namespace's defaults.
+/// Reduces the size of the journal (the queue of writes for the home) to what fits the memory and
+/// the volumes. Each replica keeps the writes of all racks, so the engine with the lowest memory
+/// limit decides. The running pods' limits are checked too, because they may come from an earlier
+/// spec or from the namespace's defaults.
 fn fitted(cluster: &Cluster, ring: &Ring<'_>, bytes: u64) -> u64 {
     let resources = cluster.spec.dynomite.resources.as_ref();
     let declared = quantity::memory_limit(resources).and_then(quantity::bytes);

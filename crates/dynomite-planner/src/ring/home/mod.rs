@@ -1,16 +1,19 @@
-//! Datacenters that follow a home: whether `spec.home` goes into the desired documents, and which
-//! tokens follow.
+//! Handles linked datacenters, of which one is the home and the others *follow* (replicate) it.
+//! Decides whether the nodes get `spec.home`, and works out which tokens follow another datacenter.
 //!
 //! The operator only passes `spec.home` on to the nodes. The engines move the home between
 //! datacenters themselves, token by token, and the spec may be stale. So the engines' reports
 //! decide where the home is.
 //!
-//! - `naming`: when a home first goes into the documents
-//! - `data`: which node copies the home, and when a home may begin empty
-//! - `takeover`: when a promotion is held back
-//! - `placement`, `attachment`: the ring map that linked rings share, and the links while it changes
-//! - `local_writes`: when the engines may write locally, and how much
-//! - `stores`: whether each datacenter's store can follow the home's
+//! The submodules decide or report the following:
+//!
+//! - `naming`: when the nodes are first told of a home
+//! - `data`: which node copies the home, and when a home may start empty
+//! - `takeover`: when the promotion of this ring to the home must wait
+//! - `placement`, `attachment`: the ring map (which token owns which keys) that linked rings
+//!   share, and their connections while it changes
+//! - `local_writes`: when a follower may acknowledge writes itself, and how many
+//! - `stores`: whether each datacenter's store can replicate the home's
 //! - `lag`, `journals`, `notices`, `status`: what the status and the Events report
 
 pub(crate) mod attachment;
@@ -42,25 +45,28 @@ use attachment::Attachment;
 #[derive(Debug, Default)]
 pub(crate) struct Home {
     desired: Option<DesiredHome>,
-    /// Why the spec's home is not in the documents yet.
+    /// Why the operator does not send `spec.home` to the nodes yet.
     obstacle: Option<Notice>,
-    /// The highest epoch that an engine has ever reported.
+    /// The highest epoch of the home that an engine has ever reported. The epoch increases each
+    /// time another datacenter becomes the home.
     epoch: Epoch,
-    /// The tokens that follow, each with its home.
+    /// The tokens that replicate another datacenter, each with that datacenter.
     following: BTreeMap<Token, DatacenterId>,
     journal_bytes: Option<u64>,
-    /// Whether a following token has never had the home's data.
+    /// Whether one of those tokens has never had the home's data.
     awaits_first_copy: bool,
-    /// A promotion that the spec asks for but that is held back, so the desired documents still
-    /// name the previous home.
+    /// The new home that the spec asks for, if the operator postpones that promotion. The nodes are
+    /// still told the previous home meanwhile.
     held_claim: Option<DesiredHome>,
     attachment: Attachment,
-    /// The ring map in the link Secret of the home that this ring follows.
+    /// The home's ring map (which token owns which keys), read from the Secret that links this ring
+    /// to its home.
     owners: Option<Owners>,
 }
 
 impl Home {
-    /// Fills in the ring's home. Each part depends on the parts before it.
+    /// Computes `ring.home`. The order of the assignments matters, because each reads the fields
+    /// that were set before it.
     pub(super) fn resolve(cluster: &Cluster, observed: &Observed, ring: &mut Ring<'_>) {
         ring.home = Self::new(cluster, ring);
         if ring.home.desired.is_none() {
@@ -87,7 +93,8 @@ impl Home {
             .unwrap_or_else(|| Self::under(cluster, ring, desired))
     }
 
-    /// The state of a ring whose desired documents name this home.
+    /// Works out which tokens replicate another datacenter, given that the nodes are told that
+    /// `desired` is the home.
     fn under(cluster: &Cluster, ring: &Ring<'_>, desired: DesiredHome) -> Self {
         let recorded = cluster
             .status_home
@@ -117,14 +124,15 @@ impl Home {
         }
     }
 
-    /// The home for the nodes' documents.
+    /// The home that the operator sends to the nodes.
     pub(crate) fn desired(&self) -> Option<DesiredHome> {
         self.desired
     }
 
-    /// The home for the desired documents of one token. A token that a rescale adds to the home
-    /// (`is_vacant`) has no log that could be handed over. So it can only begin in the other
-    /// tokens' epoch with a forced promotion.
+    /// The home that the operator sends to the nodes of one token. A token that a rescale adds to
+    /// the home ring (`is_vacant`) must start in the same epoch (generation of the home) as the
+    /// other tokens. It has no log that a previous home could hand over, so it gets there by a
+    /// forced promotion.
     pub(crate) fn desired_for(&self, cluster: &Cluster, is_vacant: bool) -> Option<DesiredHome> {
         if is_vacant
             && self.epoch.number > 1
@@ -136,7 +144,8 @@ impl Home {
         self.desired
     }
 
-    /// The home's ring map, if this ring follows and has the home's link Secret.
+    /// The home's ring map (which token owns which keys), if this ring is a follower and has the
+    /// Secret that links it to the home.
     pub(crate) fn owners(&self) -> Option<&Owners> {
         self.owners.as_ref()
     }
@@ -145,8 +154,8 @@ impl Home {
         self.awaits_first_copy
     }
 
-    /// The journal size, which limits pending local writes, for the desired documents; `None`
-    /// without local writes.
+    /// The limit, in bytes, on locally acknowledged writes that wait for the home. `None` if the
+    /// nodes should not acknowledge writes locally.
     pub(crate) fn journal_bytes(&self) -> Option<u64> {
         self.journal_bytes
     }
@@ -156,12 +165,12 @@ impl Home {
         self.following.contains_key(&token)
     }
 
-    /// The home that a token follows.
+    /// The home datacenter that a token replicates, if that is another datacenter.
     pub(crate) fn followed_by(&self, token: Token) -> Option<DatacenterId> {
         self.following.get(&token).copied()
     }
 
-    /// The home that this ring follows, with any of its tokens.
+    /// The home datacenter, if any token of this ring replicates another datacenter.
     pub(crate) fn followed(&self) -> Option<DatacenterId> {
         self.following.values().next().copied()
     }
@@ -176,7 +185,8 @@ fn highest_epoch<'n, 'a: 'n>(nodes: impl Iterator<Item = &'n Node<'a>>) -> Optio
     epochs.filter(|it| it.is_named()).max()
 }
 
-/// The home that a token follows in `epoch`; `None` if this ring is its home.
+/// The datacenter that a token replicates in `epoch` (a generation of the home); `None` if this
+/// ring is the token's home.
 fn home_elsewhere(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -186,8 +196,8 @@ fn home_elsewhere(
 ) -> Option<DatacenterId> {
     let is_claimed = begins_here(cluster, desired)
         && (!epoch.is_named() || desired.is_forced() && desired.epoch() >= epoch);
-    // In a switchover, the new home counts as the home from the handover on, even before it has won
-    // an election in its own epoch.
+    // In a planned switchover, count this ring as the home as soon as the old home has handed the
+    // token over. Its engines may not yet have won an election under the new home's epoch number.
     let mut reports = ring.holders(token).filter_map(Node::home);
     let is_heir = reports.any(|it| it.epoch == epoch && !it.follows());
     let home = if epoch.is_named() {
@@ -199,8 +209,8 @@ fn home_elsewhere(
     (!is_claimed && !is_heir && epoch.home != cluster.datacenter_id()).then_some(home)
 }
 
-/// Whether the desired home makes this ring the home without a handover, as in the first epoch or
-/// by a forced promotion.
+/// Whether `desired` makes this ring the home without a handover from a previous home. That is so
+/// for the very first home (epoch 1), and for a forced promotion.
 fn begins_here(cluster: &Cluster, desired: DesiredHome) -> bool {
     desired.name() == cluster.spec.datacenter
         && (desired.epoch().number == 1 || desired.is_forced())
@@ -215,7 +225,7 @@ impl Node<'_> {
         self.home()?.local_writes.as_ref()
     }
 
-    /// Whether the node has local writes that the home should have confirmed by now.
+    /// Whether the node has locally acknowledged writes that the home should have confirmed by now.
     pub(crate) fn has_overdue_writes(&self) -> bool {
         self.local_writes().is_some_and(journals::is_overdue)
     }

@@ -1,5 +1,5 @@
-//! When `spec.home` first goes into the desired documents. It then stays there whatever the nodes
-//! report, because without it a following datacenter would elect its own leaders.
+//! Decides when the operator first sends `spec.home` to the nodes. From then on it keeps sending it
+//! whatever the nodes report, because without it a follower datacenter would elect its own leaders.
 
 use dynomite_api::contract::{DesiredHome, DesiredLog, NodeDesired, NodeReport};
 
@@ -9,7 +9,8 @@ use crate::ring::{Feature, Node, Ring, write_order};
 use crate::spec::Cluster;
 use crate::wait::Notice;
 
-/// Why the first `spec.home` of a ring that has already served is not sent to the nodes yet.
+/// Why the operator does not send `spec.home` to the nodes yet. This applies only when `spec.home`
+/// is first set on a ring that has already served.
 pub(super) fn obstacle(cluster: &Cluster, ring: &Ring<'_>, desired: DesiredHome) -> Option<Notice> {
     let mut logs = ring.all().filter_map(|node| node.document()?.log);
     if ring.served_since.is_none()
@@ -84,9 +85,9 @@ fn request_for_consent(cluster: &Cluster, ring: &Ring<'_>, desired: DesiredHome)
     Some(Notice::asks_person(reason::DATA_WOULD_BE_REPLACED, message))
 }
 
-/// Removes the fields that an older sidecar does not support. A sidecar that would ignore the home
-/// also gets no donors and no permission to begin, so it never serves data that does not follow the
-/// home.
+/// Removes from a node's desired state the fields that its older sidecar does not support. A
+/// sidecar that would ignore the home also gets no donors and no permission to start serving. So it
+/// never serves data that is not replicated from the home.
 pub(crate) fn fit_to_sidecar(desired: &mut NodeDesired, report: &NodeReport) {
     if !report.has_feature(DesiredLog::FEATURE_LOCAL_WRITES) {
         desired.log.local_writes = None;

@@ -1,5 +1,5 @@
-//! The waits and warnings of a ring with a home. Their messages contain no number that changes with
-//! the load.
+//! Builds the status messages of a ring whose datacenters are linked to a home. The messages
+//! contain no number that changes with the load, so that the status does not keep changing.
 
 use dynomite_api::Token;
 use dynomite_api::contract::{DatacenterId, DatacenterLink, HomeRole};
@@ -11,18 +11,19 @@ use crate::ring::{Node, Ring};
 use crate::spec::Cluster;
 use crate::wait::Notice;
 
-/// How long a datacenter must be unreachable before messages suggest a failover. Shorter gaps are
-/// normal while a link reconnects or the home restarts.
+/// How long a datacenter must be unreachable before messages suggest a failover. Shorter outages
+/// are normal while the datacenters reconnect or the home restarts.
 const FAILOVER_ADVICE_DELAY_SECONDS: u64 = 30;
 
-/// The notices for the plan.
+/// All status messages about the home and the linked datacenters, for the plan of this reconcile.
 pub(crate) fn all(cluster: &Cluster, ring: &Ring<'_>) -> impl Iterator<Item = Notice> {
     troubles(cluster, ring)
         .into_iter()
         .chain(stale_spec(cluster, ring))
 }
 
-/// Status, reason and message of the condition `DatacentersLevel`.
+/// Status, reason and message of the condition `DatacentersLevel`, which says whether the
+/// datacenters are in sync.
 pub(crate) fn condition(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -130,7 +131,8 @@ fn may_be_lost(ring: &Ring<'_>, name: &str) -> bool {
             it.silent_seconds.unwrap_or(0)
         }))
     });
-    // A ring that rejects a certificate is evidently still running.
+    // Do not count the datacenter as lost if a certificate was rejected, because that shows that
+    // its ring is still running.
     distrusted_link(ring, name).is_none()
         && silences
             .min()
@@ -166,8 +168,9 @@ fn last_resort(cluster: &Cluster, ring: &Ring<'_>, home: DatacenterId) -> String
     }
 }
 
-/// The advice to append to a message about an interrupted switchover. All linked datacenters are
-/// checked, because the reports do not say which one is the other side.
+/// The advice to append to a message about an interrupted switchover (a planned change of the
+/// home). All linked datacenters are checked, because the reports do not say which one is the other
+/// side.
 fn interrupted_switchover(cluster: &Cluster, ring: &Ring<'_>) -> String {
     if cluster.remote_names().any(|name| may_be_lost(ring, name)) {
         failover(cluster, ring)
@@ -176,7 +179,7 @@ fn interrupted_switchover(cluster: &Cluster, ring: &Ring<'_>) -> String {
     }
 }
 
-/// Why a promotion of this following ring would do harm.
+/// Why making this follower ring the home would do harm, if it would.
 pub(super) fn promotion_risk(cluster: &Cluster, ring: &Ring<'_>) -> Option<String> {
     let risks = unfitness(ring).into_iter();
     risks
@@ -221,8 +224,9 @@ fn unfitness(ring: &Ring<'_>) -> Option<String> {
     ))
 }
 
-/// A notice if two datacenters are both the home in epoch 1, and so have unrelated data. In later
-/// epochs the engines resolve such a conflict themselves.
+/// A status message if two datacenters have started with different first homes (both in epoch 1),
+/// and so have unrelated data. If the home has moved since then, the engines resolve such a
+/// conflict themselves.
 fn two_homes(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
     let desired = ring.home.desired?;
     let is_decided = desired.is_forced() && desired.epoch().number > 1;
@@ -253,7 +257,7 @@ pub(crate) fn outage(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
         .or_else(|| journals::full(ring))
 }
 
-/// Whether none of a token's replicas reaches a home that serves.
+/// Whether none of a token's replicas can reach a home that is serving.
 fn is_cut_off(ring: &Ring<'_>, token: Token) -> bool {
     let proven = ring.holders(token).filter(|node| node.proven());
     let mut readers = proven
@@ -317,8 +321,9 @@ pub(super) fn home_unreachable(cluster: &Cluster, ring: &Ring<'_>) -> Option<Not
     Some(Notice::informs(reason::HOME_UNREACHABLE, message))
 }
 
-/// A wait that keeps a ring from being ready while a token has no data, or only data from before
-/// the ring followed a home.
+/// A status message that keeps a follower ring from being ready while a token still needs the
+/// home's data. The token has either no data, or only data from before the ring was linked to the
+/// home.
 fn awaited_copy(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
     let has_data = |token: Token| {
         let mut positions = ring
@@ -351,8 +356,8 @@ pub(crate) fn switchover(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
     );
     let message = match status::role(cluster, ring) {
         HomeRole::Home | HomeRole::Following => return None,
-        // This is no switchover: a new home has no tokens yet only because it waits for the other
-        // datacenters.
+        // Do not report a switchover for a new home. It leads no tokens yet only because it waits
+        // to hear from the other datacenters.
         _ if ring.served_since.is_none() && !ring.home.is_followed() => return None,
         HomeRole::TakingOver => format!(
             "this ring is the home of {here} of {all} tokens. Each other token moves when most of its replicas here serve, have caught up, and reach every datacenter that the home reaches"
@@ -367,7 +372,7 @@ pub(crate) fn switchover(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
 
 fn distance(ring: &Ring<'_>, name: &str) -> Option<Notice> {
     let seen = DatacenterLag::in_ring(name, ring);
-    // The lag between two following datacenters does not matter, because they exchange no writes.
+    // Ignore the lag between two follower datacenters, because they exchange no writes.
     let matters = !ring.home.is_followed() || ring.home.epoch.home == DatacenterId::of(name);
     if !matters || seen.keeps_up() {
         return None;

@@ -1,9 +1,10 @@
-//! The ring map (which group of replicas owns which key range) that linked rings share, and the
-//! entry `tokens` of a link Secret, which carries it.
+//! Keeps the ring map the same in linked datacenters. The ring map says which replica group (the
+//! replicas of one token) owns which key range. A ring publishes its map in the entry `tokens` of
+//! its *link Secret*, which the other datacenters copy in order to connect to it.
 //!
-//! The entry lists the IDs of the groups. A range that does not end at its group's ID is written as
-//! `id:end`. Operators of older releases then see a token list that differs from their own, and
-//! refuse the link.
+//! The entry lists the IDs of the replica groups. A group's range normally ends at the hash that
+//! equals its ID. Any other range is written as `id:end`. An operator of an older release then sees
+//! a token list that differs from its own, and refuses the link.
 
 use dynomite_api::Token;
 use dynomite_api::contract::DatacenterId;
@@ -22,8 +23,8 @@ pub(crate) const ENTRY: &str = "tokens";
 /// The entry's value during a rescale, so that no other ring adopts a map that is about to change.
 pub(crate) const MOVING: &str = "moving";
 
-/// This ring's value for the entry. A ring that is adopting its home's map already publishes that
-/// map.
+/// The ring map that this ring publishes to other datacenters, as the text of that entry. A ring
+/// that is still adopting its home's map already publishes the home's map.
 pub(crate) fn published(ring: &Ring<'_>) -> String {
     let Some(owners) = intended(ring).filter(|_| !moves_keys(ring)) else {
         return MOVING.to_owned();
@@ -59,7 +60,8 @@ fn intended(ring: &Ring<'_>) -> Option<Owners> {
     }
 }
 
-/// Whether the ring is rescaling by moving keys itself. It has no links during that time.
+/// Whether the ring is rescaling by moving keys itself, as opposed to adopting the result from its
+/// home. It has no connections to other datacenters during that time.
 pub(crate) fn moves_keys(ring: &Ring<'_>) -> bool {
     let has_moves = ring
         .rescale
@@ -68,7 +70,8 @@ pub(crate) fn moves_keys(ring: &Ring<'_>) -> bool {
     ring.rescale.moving().is_some() || has_moves && !ring.home.is_followed()
 }
 
-/// The map in the copy of a datacenter's link Secret.
+/// The ring map (which token owns which keys) that another datacenter has published, read from the
+/// local copy of its link Secret.
 pub(super) fn of_link(cluster: &Cluster, observed: &Observed, id: DatacenterId) -> Option<Owners> {
     let (datacenter, name) = cluster
         .link_sources()
@@ -77,10 +80,11 @@ pub(super) fn of_link(cluster: &Cluster, observed: &Observed, id: DatacenterId) 
     parse(link_entry(copy, ENTRY)).filter(|_| link_entry(copy, "datacenter") == datacenter)
 }
 
-/// The home's ring map, if it differs from this ring's map and this ring can adopt it.
+/// The home's ring map (which token owns which keys), if it differs from this ring's map and this
+/// ring can adopt it.
 ///
-/// A ring that has the home's data adopts only a larger map that keeps all its groups. So a stale
-/// link Secret cannot shrink the ring again.
+/// A ring that already has the home's data adopts only a larger map that keeps all its present
+/// tokens. So an outdated copy of the home's map cannot shrink the ring again.
 pub(crate) fn offered<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<&'r Owners> {
     let (owners, ids) = (ring.home.owners.as_ref()?, &ring.tokens.by_ordinal);
     let (own, size, kept) = (
@@ -95,8 +99,8 @@ pub(crate) fn offered<'r>(cluster: &Cluster, ring: &'r Ring<'_>) -> Option<&'r O
     (is_attached && is_possible && *owners != own && size == cluster.tokens.len()).then_some(owners)
 }
 
-/// How many groups, counted from ordinal 0, also have a range in `owners`. Only these can stay,
-/// because a `StatefulSet` can remove only its last pods.
+/// How many of the replica groups `ids`, counted from ordinal 0, also own a key range in `owners`.
+/// Only these groups can keep their pods, because a `StatefulSet` can remove only its last pods.
 pub(crate) fn shared_groups(ids: &[Token], owners: &Owners) -> usize {
     ids.iter().take_while(|id| has_range(owners, **id)).count()
 }
@@ -105,21 +109,21 @@ fn has_range(owners: &Owners, id: Token) -> bool {
     owners.list().iter().any(|it| it.group.0 == id.0)
 }
 
-/// Whether a following ring is adopting the home's map. Also true if its token record was rebuilt,
-/// so that this is unknown.
+/// Whether a follower ring is adopting the home's ring map (which token owns which keys). Also true
+/// if the ConfigMap with the tokens was lost and rebuilt, so that the operator cannot tell.
 pub(crate) fn is_joining(ring: &Ring<'_>) -> bool {
     ring.home.is_followed() && ring.rescale.record().is_some_and(|it| it.change.is_some())
 }
 
-/// Whether every group of a following ring has caught up with the home's log, and so has the keys
-/// that were moved to it.
+/// Whether every token of a follower ring has caught up with the home's log, and so has the keys
+/// that the home's rescale has moved to it.
 pub(crate) fn has_caught_up(cluster: &Cluster, ring: &Ring<'_>) -> bool {
     let home = cluster.remote_name(ring.home.epoch.home);
     !is_joining(ring) && home.is_some_and(|it| DatacenterLag::in_ring(it, ring).keeps_up())
 }
 
-/// Whether a group exists only in the home's map, so that no engine that uses the old map sends it
-/// requests.
+/// Whether the replica group `id` exists in the home's ring map, but not in this ring's old map. An
+/// engine that still uses the old map then sends it no requests.
 pub(crate) fn is_new_group(ring: &Ring<'_>, id: Token) -> bool {
     let change = ring.rescale.record().and_then(|it| it.change.as_ref());
     change.is_some_and(|it| {

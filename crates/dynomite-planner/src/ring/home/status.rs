@@ -13,8 +13,8 @@ use super::{highest_epoch, journals, notices};
 use crate::ring::{Node, Ring};
 use crate::spec::Cluster;
 
-/// The minimum interval between updates of the lag numbers. Each change of the status is a write,
-/// and causes another reconcile.
+/// The minimum interval between updates of the replication lag in the status. Updates are limited,
+/// because each one is a write to the API server and causes another reconcile.
 const LAG_UPDATE_INTERVAL: SignedDuration = SignedDuration::from_secs(10);
 
 pub(crate) fn status(
@@ -72,7 +72,8 @@ pub(super) fn name(cluster: &Cluster, id: DatacenterId) -> Option<&str> {
     own.or_else(|| cluster.remote_name(id))
 }
 
-/// The number of tokens for which this datacenter has become the home in the latest epoch.
+/// The number of tokens for which this datacenter is the home by now. The home moves token by
+/// token, so during a switchover this is only some of them.
 pub(super) fn tokens_at_home(cluster: &Cluster, ring: &Ring<'_>) -> usize {
     let forced = ring
         .home
@@ -109,7 +110,8 @@ pub(super) fn role(cluster: &Cluster, ring: &Ring<'_>) -> HomeRole {
 
 fn remote(ring: &Ring<'_>, name: &str) -> RemoteLagStatus {
     let mut seen = DatacenterLag::in_ring(name, ring);
-    // Show a detached ring's links as down at once. The engines need a few seconds to notice.
+    // If the ring is detached from its home, show the other datacenter as unreachable at once,
+    // because the engines need a few seconds to notice.
     if ring.home.attachment == Attachment::Detached {
         (seen.is_reachable, seen.lag) = (false, None);
     }
@@ -132,8 +134,8 @@ fn remote(ring: &Ring<'_>, name: &str) -> RemoteLagStatus {
     }
 }
 
-/// Whether to update the remotes in the status. Updates are rate-limited, except when a lag or an
-/// outage begins or ends.
+/// Whether to update the remote datacenters' entries in the status. Updates are rate-limited,
+/// except when a lag or an outage begins or ends.
 fn is_news(remotes: &[RemoteLagStatus], before: &HomeStatus, now: Timestamp) -> bool {
     let state = |it: &RemoteLagStatus| {
         (
@@ -167,14 +169,15 @@ fn last_write(ring: &Ring<'_>) -> Option<Time> {
     whole_second(i64::try_from(millis / 1000).ok()?)
 }
 
-/// Drops fractions of a second. The API server does the same, so a finer time would always look
-/// like a change.
+/// A time for the status, in whole seconds. The API server drops fractions of a second, so a finer
+/// time would always look like a change.
 pub(super) fn whole_second(second: i64) -> Option<Time> {
     Timestamp::from_second(second).ok().map(Time)
 }
 
-/// The counts of undelivered writes. They are merged with the previous status, because engines
-/// forget their counts when they restart.
+/// How many of this ring's writes a new home was missing at its forced promotion, for each
+/// promotion and token. The counts are merged with the previous status, because engines forget them
+/// when they restart.
 fn undelivered(ring: &Ring<'_>, before: &HomeStatus) -> Vec<UndeliveredStatus> {
     let mut counts: BTreeMap<_, _> = before
         .undelivered

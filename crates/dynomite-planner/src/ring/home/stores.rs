@@ -1,6 +1,7 @@
-//! Compares the store releases of linked datacenters. A follower with an older store may not
-//! understand its leader's commands. Within a ring the oldest store therefore leads, but the home
-//! leads whatever its release is.
+//! Compares the store versions and modules of linked datacenters. A follower with an older store
+//! may not understand its leader's commands. Within a ring, the oldest store therefore leads. But
+//! the home leads the other datacenters whatever its version is, so the operator must warn of a
+//! mismatch.
 
 use dynomite_api::contract::{DatacenterId, HomeRole};
 use dynomite_api::crd::HomeStatus;
@@ -15,7 +16,8 @@ use crate::wait::Notice;
 /// A datacenter and the release of its store.
 type Side<'a> = (&'a str, Release);
 
-/// The risk of making this following ring the home.
+/// Why the other datacenters' stores might be unable to replicate this ring, if this follower ring
+/// became the home.
 pub(super) fn promotion_risk(cluster: &Cluster, ring: &Ring<'_>) -> Option<String> {
     let newest = ring.releases().max_by_key(|it| it.rank());
     let newest = newest.filter(|_| status::role(cluster, ring) != HomeRole::Home)?;
@@ -27,8 +29,8 @@ pub(super) fn too_old(cluster: &Cluster, ring: &Ring<'_>) -> Option<String> {
     as_follower(cluster, ring, ring.oldest_store()?).or_else(|| missing_here(cluster, ring))
 }
 
-/// A warning if a following datacenter's store cannot follow the current home, or the home that the
-/// spec asks for.
+/// A warning if a follower datacenter's store cannot replicate the current home, or the home that
+/// the spec asks for.
 pub(crate) fn warning(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
     ring.home.desired?;
     let message = match status::role(cluster, ring) {
@@ -40,7 +42,8 @@ pub(crate) fn warning(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
     Some(Notice::informs(reason::STORES_DIFFER, message?))
 }
 
-/// The risk that a change of this ring's store to `next` would add.
+/// Describes the incompatibility with another datacenter that changing this ring's store to the
+/// release `next` would cause, if any.
 pub(crate) fn risk_of_change(cluster: &Cluster, ring: &Ring<'_>, next: Release) -> Option<String> {
     ring.home.desired?;
     if ring.home.is_followed() {
@@ -50,8 +53,9 @@ pub(crate) fn risk_of_change(cluster: &Cluster, ring: &Ring<'_>, next: Release) 
     }
 }
 
-/// The risk of changing the modules of new pods. A module must be added to following datacenters
-/// before the home, and removed from them after the home.
+/// Describes the incompatibility with another datacenter that the Redis modules of new pods would
+/// cause, if any. A module must be added to follower datacenters before the home, and removed from
+/// them after the home.
 pub(crate) fn risk_of_modules(cluster: &Cluster, ring: &Ring<'_>) -> Option<String> {
     ring.home.desired?;
     let (next, mut present) = (ring.modules.set(), ring.all().filter_map(Node::modules));
@@ -88,7 +92,7 @@ fn missing_here(cluster: &Cluster, ring: &Ring<'_>) -> Option<String> {
     )
 }
 
-/// The modules that every token has in another datacenter.
+/// The Redis modules that the stores of all tokens have in the datacenter `name`.
 fn modules_in(ring: &Ring<'_>, name: &str) -> Option<Modules> {
     let stores = ring
         .all()

@@ -1,5 +1,5 @@
-//! Holds back the promotion of a ring that never had the home's data, because all datacenters would
-//! replace their data with that ring's.
+//! Postpones making a ring the home if it has never had the current home's data. Otherwise all
+//! datacenters would replace their data with that ring's.
 
 use dynomite_api::annotations::ANNOTATION_ACCEPT_LOSS;
 use dynomite_api::contract::DesiredHome;
@@ -11,8 +11,8 @@ use crate::ring::Ring;
 use crate::spec::Cluster;
 use crate::wait::Notice;
 
-/// If the promotion in the spec must wait, returns the state with the previous home. A promotion
-/// that has reached a node is never withdrawn.
+/// If the spec makes this ring the home but that promotion must wait, returns the state in which
+/// the previous home stays. A promotion that has already been sent to a node is never withdrawn.
 pub(super) fn held_back(cluster: &Cluster, ring: &Ring<'_>, claim: DesiredHome) -> Option<Home> {
     let told = || ring.all().filter_map(|node| node.document()?.log?.home);
     if claim.name() != cluster.spec.datacenter
@@ -26,11 +26,12 @@ pub(super) fn held_back(cluster: &Cluster, ring: &Ring<'_>, claim: DesiredHome) 
     let earlier = told().max_by_key(DesiredHome::epoch).or(recorded);
     let earlier = earlier.filter(|it| it.epoch().number <= claim.epoch().number)?;
     let home = Home::under(cluster, ring, earlier);
-    // Keep holding a forced promotion even if the copy has completed since. The copy shows that the
-    // home is alive, and forcing would lose its latest writes.
+    // Keep postponing a forced promotion even if this ring has copied the home since. The copy
+    // shows that the home is alive, and a forced promotion would lose the home's latest writes.
     let was_forced_early = claim.is_forced() && status.is_some_and(|it| it.lacks_data);
-    // While the ring adopts the home's map, only its new groups have links, so only they would be
-    // promoted.
+    // Postpone a planned promotion while the ring adopts the home's new assignment of keys to
+    // tokens. Only the added tokens are connected to the home during that time, so only they would
+    // be promoted.
     let takes_map = !claim.is_forced() && ring.rescale.is_changing();
     let must_wait = home.awaits_first_copy || was_forced_early || takes_map;
     (home.is_followed() && must_wait).then_some(Home {

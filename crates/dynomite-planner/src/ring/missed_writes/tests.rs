@@ -1,4 +1,6 @@
-//! Tests of which replicas count as behind, based on the sequence numbers of their coordinators.
+//! Tests which replicas count as behind in leaderless replication. Each coordinator (the node that
+//! received a write from the client) numbers its writes, and the replicas report the numbers that
+//! they have.
 
 use dynomite_api::contract::{Received, Source};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -22,8 +24,8 @@ fn source(last: u64, missing: &[(u64, u64)], closed: Option<u64>) -> Source {
     }
 }
 
-/// A settled ring of one token. Its nodes have these writes of one coordinator, which runs on
-/// node `of` or is gone.
+/// A fully reconciled ring of one token. `sources` says which writes of one coordinator each node
+/// has. That coordinator runs on the node `of`, or has exited if `of` is `None`.
 fn world(of: Option<&str>, sources: [Option<Source>; 3]) -> FakeCluster {
     let mut world = FakeCluster::settled(3, 1);
     let incarnation = of.map_or("gone".to_owned(), |node| {
@@ -122,8 +124,9 @@ fn received_writes_decide_which_replica_is_behind() {
 #[test]
 fn copied_write_numbers_do_not_make_another_node_behind() {
     let shut = || Some(source(9, &[], Some(3598)));
-    // The node has been proven for 3600 s. The coordinator may have stopped before that, so the
-    // node's copy may include its writes.
+    // The second node reports none of these writes, but must not count as behind. It got its proof
+    // 3600 s ago. The sender may have stopped before that, so the node may have copied the writes
+    // from its donor.
     let copied = world(None, [shut(), None, shut()]);
     assert!(behind(&copied).is_empty());
 }
@@ -165,7 +168,8 @@ fn a_node_that_does_not_hear_a_coordinator_is_told_of() {
     );
     assert_eq!(sync(&world).cut_off_from("ring-b-0"), Some("ring-a-0"));
     assert_eq!(world.reasons(), ["NodeCutOff"]);
-    // The status reports it, and the ring stays settled: only the order of donors changes.
+    // The status reports the partition, but the operator takes nothing down. It only sends the
+    // nodes a new ranking of donors.
     let mut actions = world.plan().actions.into_iter();
     assert!(actions.all(|planned| matches!(planned.action, Action::Assign { .. })));
 }
@@ -186,7 +190,7 @@ fn without_a_complete_replica_the_largest_equal_group_is_the_reference() {
             ],
             vec![("ring-a-0", "ring-c-0"), ("ring-b-0", "ring-c-0")],
         ),
-        // All replicas miss equally many writes, so the first is the reference.
+        // All replicas miss equally many writes, so the others copy the first replica.
         (
             [gap(1), gap(2), gap(3)],
             vec![("ring-b-0", "ring-a-0"), ("ring-c-0", "ring-a-0")],
@@ -207,8 +211,8 @@ fn writes_are_scattered_when_no_copy_would_bring_what_half_of_the_replicas_have(
     let whole = || Some(source(9, &[], None));
     for (sources, expected) in [
         ([gap(1), gap(2), gap(3)], true),
-        // The first replica is the reference, and only one other replica has the write that it
-        // misses.
+        // The others would copy the first replica. Only one other replica has the write that the
+        // first replica misses, so no quorum has acknowledged that write.
         ([gap(5), gap(5), gap(1)], false),
         ([gap(1), gap(2), whole()], false),
         ([gap(1), gap(1), gap(1)], false),
@@ -231,8 +235,8 @@ fn writes_of_a_majority_count_more_than_the_number_of_missed_writes() {
         });
         Some(sources.into_iter().collect::<Received>())
     };
-    // While cut off, c accepted twice as many writes as a and b together. Of the writes on their
-    // side, a and b each miss different ones.
+    // During a partition, c accepted twice as many writes as a and b together. Also, a and b have
+    // each missed different writes from their own side of the partition.
     let received = [
         of(&[("side-c", (1, 2000)), ("side-ab", (5, 5))]),
         of(&[("side-c", (1, 2000)), ("side-ab", (7, 8))]),

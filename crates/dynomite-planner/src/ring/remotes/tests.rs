@@ -41,7 +41,8 @@ fn only_hosts_racks_and_numbers_of_an_answer_are_passed_on() {
     }
 }
 
-/// A settled ring with a `describe` URL for `dc2`, which has not been queried yet.
+/// A fully reconciled ring with a URL that lists the nodes of the remote datacenter `dc2`. The
+/// operator has not queried that URL yet.
 fn following() -> FakeCluster {
     let mut world = FakeCluster::settled(3, 1);
     world.edit(|spec| {
@@ -63,7 +64,8 @@ fn answers(world: &mut FakeCluster, entries: &[Value]) {
     world.observed.described.insert("dc2".to_owned(), described);
 }
 
-/// The addresses of `dc2` in the desired documents, which must be the same for every node.
+/// The addresses of the nodes of `dc2` that the operator has sent to the local nodes. They must be
+/// the same for every node.
 fn told(world: &FakeCluster) -> Vec<String> {
     let mut all = world.lives.values().map(|life| {
         let desired = life.desired.as_ref().expect("it was told");
@@ -214,7 +216,8 @@ fn the_last_known_nodes_survive_silence_and_a_restart_of_the_operator() {
     answers(&mut world, &[entry("dc2-a", "7", "10.1.0.2")]);
     world.settle();
     let trouble = Some("no answer within 5 s".to_owned());
-    // A restarted operator has only the nodes in the status.
+    // The remote nodes must be kept even by a restarted operator, which knows them only from the
+    // status.
     for described in [
         None,
         Some(Described {
@@ -270,7 +273,8 @@ fn nobody_is_told_to_forget_a_datacenter_that_was_not_asked_yet() {
     let mut world = following();
     answers(&mut world, &[entry("dc2-a", "7", "10.1.0.2")]);
     world.settle();
-    // A resource that was restored from a backup has no status, and the operator has restarted.
+    // Imitate a `DynomiteCluster` that was restored from a backup without its status, and a
+    // restarted operator. Nothing is then known about the remote nodes.
     world.observed.described.clear();
     let status = world.resource.status.as_mut().expect("it was published");
     status.remote_datacenters.clear();

@@ -1,7 +1,8 @@
-//! The groups that have pods. A *group* is the set of replicas with the same ordinal. Its ID is its
-//! first token, and stays the same when a rescale changes its key range. The token record lists the
-//! groups. Each `StatefulSet` and claim has a copy of the list, so that the pods can start again if
-//! the record is lost.
+//! Tracks which replica groups have pods in a rescaled ring. A *group* is the set of replicas with
+//! the same ordinal. Its ID is the token that it had first, and stays the same when a rescale
+//! changes its key range. The ConfigMap with the ring's tokens lists the groups. Each `StatefulSet`
+//! and volume claim has a copy of that list, so that the pods can start again if the ConfigMap is
+//! lost.
 
 use dynomite_api::Token;
 use dynomite_api::annotations::{ANNOTATION_GROUPS, ANNOTATION_TOKEN};
@@ -11,14 +12,14 @@ use serde::{Deserialize, Serialize};
 use crate::observed::{Observed, is_ours};
 use crate::spec::{Cluster, ObjectKind};
 
-/// The prefix of the group ID in a claim's annotation. Without it, older operators would mistake
-/// the ID for the end of a range.
+/// The prefix of the group ID in a volume claim's annotation. Without it, an operator of an older
+/// release would mistake the ID for the end of the node's key range.
 const ID_PREFIX: &str = "group-";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Groups {
-    /// The epoch of the ring map in which these groups began. Among several copies, the highest
-    /// epoch wins.
+    /// The version of this list. It is the epoch (version number) that the ring map had when the
+    /// list last changed. Among several copies of the list, the highest epoch wins.
     pub(crate) epoch: u64,
     /// The group IDs, by ordinal.
     pub(crate) ids: Vec<Token>,
@@ -36,7 +37,8 @@ impl Groups {
         }
     }
 
-    /// The latest of the recorded groups and their copies; `None` if the ring was never rescaled.
+    /// The newest list of replica groups, among `recorded` and the copies on `StatefulSet`s and
+    /// volume claims. `None` if the ring was never rescaled.
     pub(crate) fn latest(
         cluster: &Cluster,
         observed: &Observed,
@@ -57,7 +59,7 @@ impl Groups {
     }
 
     pub(crate) fn annotation(&self) -> (String, String) {
-        // Numbers always serialise.
+        // Ignoring the error is safe, because numbers always serialise.
         (
             ANNOTATION_GROUPS.to_owned(),
             serde_json::to_string(self).unwrap_or_default(),
@@ -78,7 +80,8 @@ impl Groups {
         self.first_owners().is_some()
     }
 
-    /// The initial ring map, in which each range ends at its group's ID.
+    /// The assignment of key ranges before any rescale, in which each replica group's range ends at
+    /// the hash that equals its ID.
     pub(crate) fn first_owners(&self) -> Option<Owners> {
         Owners::of_ids(
             self.ids
@@ -88,14 +91,15 @@ impl Groups {
         .ok()
     }
 
-    /// The groups that own a range in `owners` but are not in this list.
+    /// The replica groups that own a key range in `owners` but are not in this list.
     pub(crate) fn missing(&self, owners: &Owners) -> Vec<Token> {
         let named = owners.list().iter().map(|it| Token(it.group.0));
         named.filter(|id| !self.ids.contains(id)).collect()
     }
 }
 
-/// The group ID in the token annotation of a rescaled ring's claim.
+/// Extracts the ID of the replica group from the token annotation on a rescaled ring's volume
+/// claim.
 pub(crate) fn id_on_claim(text: &str) -> &str {
     text.strip_prefix(ID_PREFIX).unwrap_or(text)
 }

@@ -1,9 +1,9 @@
-//! The recorded state of a ring's rescales. `capabilities/rescale` advances it. A rescale is a
-//! series of *moves*, each of which copies one key range to another group of replicas. A *sweep*
-//! then deletes the keys that a group no longer owns.
+//! Reads and stores the state of a ring's rescales, which `capabilities/rescale` advances. A
+//! rescale is a series of *moves*, each of which copies one key range to another group of replicas.
+//! A *sweep* then deletes the keys that a group no longer owns.
 //!
-//! `record`, `groups` and `setback` are stored, and `state` reads them for the other steps.
-//! `pieces` compares two ring maps.
+//! The modules `record`, `groups` and `setback` define what is stored, and `state` reads it for the
+//! rest of the planner. `pieces` compares two ring maps (assignments of key ranges to groups).
 
 mod groups;
 pub(crate) mod pieces;

@@ -1,5 +1,6 @@
-//! Chooses the next move of a rescale. The hash range is split into pieces at every boundary of the
-//! current map and of the goal map. Each piece moves once, straight to its final owner.
+//! Chooses which key range a rescale migrates next. A *map* assigns ranges of key hashes to owners
+//! (replica groups). The hash space is split into *pieces* at every boundary of the current map and
+//! of the goal map. Each piece moves once, straight to its final owner.
 //!
 //! ```text
 //! map    |     A     |     B     |
@@ -12,10 +13,11 @@ use std::collections::BTreeSet;
 use dynomite_protocol::ring_map::{Owner, Owners};
 use dynomite_protocol::token::Token;
 
-/// The number of hashes.
+/// The number of possible key hashes.
 pub(crate) const RING: u64 = 1 << 32;
 
-/// Adjacent hashes that have one owner in the map, and one owner in the goal.
+/// A range of key hashes that has a single owner now (`from`), and a single owner after the rescale
+/// (`to`).
 #[derive(Clone, Copy)]
 pub(crate) struct Piece {
     pub(crate) end: Token,
@@ -24,9 +26,10 @@ pub(crate) struct Piece {
     pub(crate) to: Token,
 }
 
-/// All pieces, in the order of the ring.
+/// Splits the hash space at every boundary of both maps, and returns the pieces in ascending order.
 pub(crate) fn cut(present: &Owners, goal: &Owners) -> Vec<Piece> {
-    // A single owner has the whole hash range, so its token is not a boundary.
+    // Skip a map with a single owner. That owner has the whole hash space, so its token is not a
+    // boundary.
     let lists = [present.list(), goal.list()].into_iter();
     let owners = lists.filter(|it| it.len() > 1).flatten();
     let mut ends: BTreeSet<Token> = owners.map(|it| it.token).collect();
@@ -45,13 +48,14 @@ pub(crate) fn cut(present: &Owners, goal: &Owners) -> Vec<Piece> {
     ends.into_iter().map(piece).collect()
 }
 
-/// How many hashes change their owner, and in how many moves.
+/// How far the present assignment of key ranges is from the goal: the number of hashes that must
+/// change their owner, and the number of migrations that this takes.
 pub(crate) fn distance(present: &Owners, goal: &Owners) -> (u64, usize) {
     let moving = cut(present, goal).into_iter().filter(|it| it.from != it.to);
     moving.fold((0, 0), |(width, moves), it| (width + it.width, moves + 1))
 }
 
-/// The most hashes that a group owns.
+/// The largest number of key hashes that one replica group owns.
 pub(crate) fn largest_share(owners: &Owners) -> u64 {
     cut(owners, owners)
         .iter()
@@ -60,19 +64,21 @@ pub(crate) fn largest_share(owners: &Owners) -> u64 {
         .unwrap_or(RING)
 }
 
-/// The owners after the next move; `None` at the goal.
+/// The assignment of key ranges after the next migration towards `goal`; `None` if the goal is
+/// reached.
 pub(crate) fn next(present: &Owners, goal: &Owners) -> Option<Owners> {
     let mut pieces = cut(present, goal);
     let count = pieces.len();
-    // Source and target must each keep a single range.
+    // Move a piece only if both its old and its new owner still own one contiguous range
+    // afterwards.
     let is_movable = |at: &usize| {
         let Piece { from, to, .. } = pieces[*at];
         let neighbours = [count - 1, 1].map(|step| pieces[(at + step) % count].from);
         let is_at_edge = neighbours != [from; 2] || present.list().len() == 1;
         from != to && is_at_edge && (neighbours.contains(&to) || present.token_of(to).is_none())
     };
-    // A group gives away its ranges before it receives any, so that it never needs more memory than
-    // before or after the rescale.
+    // Let a replica group give away its ranges before it receives any, so that it never needs more
+    // memory than before or after the rescale.
     let load_of_target = |at: &usize| {
         let owned = || pieces.iter().filter(|it| it.from == pieces[*at].to);
         let has_yet_to_give = owned().any(|it| it.from != it.to);

@@ -1,7 +1,8 @@
-//! Format 3 of the token record, which a ring gets with its first rescale.
+//! Defines how a rescaled ring's state is stored in the ConfigMap with its tokens. A ring switches
+//! to this format (format 3) with its first rescale.
 //!
-//! It replaces the list of tokens under the same key, so that older operators fail to parse it and
-//! leave the ring alone.
+//! This state replaces the plain list of tokens under the same key. So an operator of an older
+//! release fails to parse it, and leaves the ring alone.
 
 use std::collections::BTreeSet;
 
@@ -23,11 +24,12 @@ pub(crate) struct Record {
     #[serde(rename = "wish")]
     pub(crate) desired: DesiredRescale,
     pub(crate) change: Option<Change>,
-    /// Since when no node has stored keys that it does not own. `None` from the start of a move
-    /// until the sweep that deletes those keys ends.
+    /// Since when no node has stored keys that it does not own. It is `None` from the start of a
+    /// key migration until the cleanup (the *sweep*) has deleted those keys.
     pub(crate) swept_at: Option<Timestamp>,
-    /// The proof times of the nodes that had restarted from their own files before the last sweep,
-    /// and so were covered by it.
+    /// Identifies the nodes that had restarted from their own files before the last cleanup, by the
+    /// time of each node's proof. That cleanup has covered their files, so these restarts need no
+    /// further cleanup.
     pub(crate) swept_proofs: BTreeSet<Timestamp>,
     pub(crate) setback: Option<Setback>,
 }
@@ -35,9 +37,10 @@ pub(crate) struct Record {
 /// A rescale in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Change {
-    /// The owners when the goal was chosen.
+    /// Which replica group owned which key range when the goal of this rescale was chosen.
     pub(crate) start: Owners,
-    /// The ring map to reach; `None` in a record that was rebuilt after a loss.
+    /// The assignment of key ranges that the rescale must reach. `None` if the stored state was
+    /// lost and has been rebuilt.
     pub(crate) goal: Option<Owners>,
     pub(crate) started: Timestamp,
 }
@@ -59,8 +62,8 @@ impl Record {
         }
     }
 
-    /// Parses the record. Returns `None` for a text without a format number, such as a plain list
-    /// of tokens.
+    /// Parses the stored state of a rescaled ring. Returns `None` for a text without a format
+    /// number, such as the plain list of tokens of a ring that was never rescaled.
     pub(crate) fn read(text: &str) -> Result<Option<Self>, String> {
         #[derive(Deserialize)]
         struct Numbered {
@@ -88,8 +91,9 @@ impl Record {
         self.change.as_ref()?.goal.as_ref()
     }
 
-    /// Begins a new epoch with the same owners and no task. Must not be called during a handover,
-    /// which only the engines may end.
+    /// Cancels the current task by increasing the ring map's epoch (its version number). The owners
+    /// of the key ranges stay the same. Must not be called while a key range is being handed over
+    /// to its new owner, because only the engines may end that handover.
     pub(crate) fn begin_epoch(&mut self) {
         assert!(!matches!(self.desired.task, Some(RescaleTask::HandOver(_))));
         self.desired.map = self.desired.map.abandoned();
@@ -103,7 +107,8 @@ impl Record {
     }
 }
 
-/// A sort key that puts a ring's desired rescale states in the order in which they were recorded.
+/// A sort key for the rescale instructions that the operator sends to the nodes. A later
+/// instruction sorts after an earlier one.
 pub(super) fn sequence(desired: &DesiredRescale) -> ((u64, u64), u8) {
     let task = match desired.task {
         None => 0,

@@ -1,5 +1,5 @@
-//! The backoff after a failed move. Each attempt costs a copy and a cleanup, and most causes are
-//! persistent.
+//! Backs off after a rescale has failed to migrate a key range. A backoff is needed because each
+//! attempt costs a copy and a cleanup, and most causes of failure are persistent.
 
 use dynomite_protocol::rescale::{FailureCause, MoveFailure};
 use jiff::{SignedDuration, Timestamp};
@@ -44,7 +44,8 @@ impl Setback {
         &self.failure
     }
 
-    /// The notice to report while the backoff lasts.
+    /// The status message about the failed key migration while the backoff lasts; `None` once it is
+    /// over.
     pub(crate) fn backoff(&self, cluster: &Cluster, now: Timestamp) -> Option<Notice> {
         let (first, advice) = match self.failure.cause {
             FailureCause::Interrupted => (
@@ -85,8 +86,8 @@ impl Setback {
     }
 }
 
-/// Refers to the kubectl plugin for the names of the keys. Statuses and Events must not contain key
-/// names, because anyone with the `view` role can read them.
+/// A sentence that tells the user how to list the affected keys with the kubectl plugin. Statuses
+/// and Events must not contain key names, because anyone with the `view` role can read them.
 pub(crate) fn hint_at_keys(cluster: &Cluster) -> String {
     let id = &cluster.id;
     format!(

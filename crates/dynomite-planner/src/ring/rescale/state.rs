@@ -1,4 +1,5 @@
-//! The state of a ring's rescale, for the other steps and the status.
+//! Answers questions about the state of a ring's rescale, for the rest of the planner and for the
+//! status. A *group* is the set of replicas that own one key range.
 
 use dynomite_api::Token;
 use dynomite_api::crd::MoveStatus;
@@ -49,18 +50,20 @@ impl RescaleState {
         self.record.as_ref()
     }
 
-    /// Whether a node or an object has a newer state than the token record, because the record was
-    /// lost, restored from a backup, or read from a stale cache.
+    /// Whether a node or a Kubernetes object has a newer rescale state than the ConfigMap with the
+    /// ring's tokens. That happens if the ConfigMap was lost, restored from a backup, or read from
+    /// a stale cache.
     pub(crate) fn is_outdated(&self) -> bool {
         self.is_outdated
     }
 
-    /// The recorded desired state; `None` if the ring was never rescaled.
+    /// The stored rescale instruction for the nodes; `None` if the ring was never rescaled.
     pub fn desired(&self) -> Option<&DesiredRescale> {
         Some(&self.record()?.desired)
     }
 
-    /// The end of a group's range; `None` if the group has no range.
+    /// The hash at which the key range of the replica group `id` ends; `None` if that group owns no
+    /// range.
     pub fn token_of(&self, id: Token) -> Option<Token> {
         let Some(record) = self.record() else {
             return Some(id);
@@ -71,14 +74,15 @@ impl RescaleState {
         Some(Token(end.0))
     }
 
-    /// The group whose range ends at this token.
+    /// The ID of the replica group whose key range ends at the hash `end`.
     pub(crate) fn group_at(&self, end: Token) -> Token {
         let key = dynomite_protocol::token::Token(end.0);
         self.record()
             .map_or(end, |it| Token(it.owners().group_of(key).0))
     }
 
-    /// The ends of all ranges, ascending. A backup has these tokens.
+    /// The hashes at which the key ranges end, in ascending order. A backup records these values as
+    /// its tokens.
     pub(crate) fn ends(&self, tokens: &Tokens) -> Vec<Token> {
         let ids = tokens.by_ordinal.iter();
         let mut ends: Vec<Token> = ids.filter_map(|id| self.token_of(*id)).collect();
@@ -98,20 +102,21 @@ impl RescaleState {
         self.record().is_none_or(|it| it.swept_at.is_some())
     }
 
-    /// Whether clients need a group. Between two moves, the first group may own no range but still
-    /// hold databases 1 to 15.
+    /// Whether the replica group `id` holds keys that clients need. During a rescale, a group may
+    /// own no key range but still hold databases 1 to 15.
     pub(crate) fn owns_keys(&self, id: Token) -> bool {
         self.token_of(id).is_some() || self.first_group == Some(id)
     }
 
-    /// Whether a group may begin empty: it owns no keys, and it is not the target of a move that
-    /// may already have completed.
+    /// Whether the replica group `id` may start with empty stores. It must own no keys. It must
+    /// also not be the target of the current key migration, because that migration may already have
+    /// completed.
     pub(crate) fn is_vacant(&self, id: Token) -> bool {
         let is_target = self.moving().is_some_and(|(_, target)| target == id);
         !self.is_outdated && !self.owns_keys(id) && !is_target
     }
 
-    /// The source and the target of the current move.
+    /// The IDs of the replica groups from which and to which a key range is being migrated now.
     pub fn moving(&self) -> Option<(Token, Token)> {
         let (source, target) = self
             .record()?
@@ -120,7 +125,7 @@ impl RescaleState {
         Some((Token(source.0), Token(target.0)))
     }
 
-    /// The current move, as the status shows it.
+    /// The key range that is being migrated now, in the form that the status shows.
     pub(crate) fn moving_range(&self) -> Option<MoveStatus> {
         let (record, (source, target)) = (self.record()?, self.moving()?);
         let ordinal = |id| {
@@ -149,7 +154,8 @@ impl RescaleState {
         }
     }
 
-    /// Why the last attempt has failed, until a move completes.
+    /// Why the last attempt to migrate a key range has failed. It is cleared when a migration
+    /// completes.
     pub fn last_failure(&self) -> Option<&MoveFailure> {
         Some(self.record()?.setback.as_ref()?.failure())
     }
@@ -174,7 +180,7 @@ impl RescaleState {
     }
 }
 
-/// The desired rescale state that a node has saved on its disk.
+/// The operator's rescale instruction that a node has saved on its disk.
 pub(crate) fn saved<'a>(node: &Node<'a>) -> Option<&'a DesiredRescale> {
     node.heard()?.rescale.as_ref()
 }

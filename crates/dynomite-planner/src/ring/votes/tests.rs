@@ -1,4 +1,5 @@
-//! Tests that rolls, drains and repair copies count voting replicas, not ready pods.
+//! Tests that a node is restarted, evicted or sent to copy a replica only if enough voting replicas
+//! remain. Ready pods alone are not enough.
 
 use dynomite_api::contract::{ConsistencyLevel, OrderFacts, OrderPosition, OrderRole, StoreMake};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -14,7 +15,7 @@ const B: &str = "ring-b-0";
 const C: &str = "ring-c-0";
 const NEW_IMAGE: &str = "redis:8.8";
 
-/// The facts of a node while rack a leads and all is well.
+/// What a healthy node's engine reports about replication while the leader is in rack a.
 fn sound(node: &str) -> OrderFacts {
     OrderFacts {
         role: if node.starts_with("ring-a") {
@@ -34,7 +35,8 @@ fn sound(node: &str) -> OrderFacts {
 }
 
 impl FakeCluster {
-    /// A settled ring that writes at `DC_QUORUM`. Rack a leads all its tokens.
+    /// A fully reconciled ring that writes at `DC_QUORUM`. The leaders of all its tokens are in
+    /// rack a.
     pub(crate) fn in_one_order(racks: usize, nodes: u32) -> Self {
         let mut world = Self::settled(racks, nodes);
         world.edit(|spec| spec.consistency.write = ConsistencyLevel::DcQuorum);
@@ -70,7 +72,7 @@ fn no_node_leaves_a_token_without_a_leader() {
     );
 }
 
-/// The nodes that the next plan tells to copy a replica.
+/// The nodes that the next reconcile tells to copy a replica.
 fn renewed(world: &FakeCluster) -> Vec<String> {
     let actions = world.plan().actions.into_iter();
     let told = actions.filter_map(|planned| match planned.action {
@@ -135,9 +137,9 @@ fn set_release(world: &mut FakeCluster, node: &str, version: &str) {
     }
 }
 
-/// Rolls to a newer store. Once rack a leads with the new store, the old stores in `rejecting`
-/// reject a replicated write, and `trouble` is injected. Returns the pods in the order in which
-/// they were replaced.
+/// Runs a rolling upgrade to a newer store. Once rack a leads with the new store, the old stores in
+/// `rejecting` reject a replicated write, and `trouble` injects a further fault. Returns the pods
+/// in the order in which they were replaced.
 fn roll_of_the_store(rejecting: &[&str], trouble: fn(&mut FakeCluster)) -> Vec<String> {
     let mut world = FakeCluster::in_one_order(3, 1);
     let old = world.uids();

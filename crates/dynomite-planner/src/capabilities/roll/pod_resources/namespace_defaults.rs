@@ -1,5 +1,6 @@
-//! Estimates the resources that a new pod would get, for when an exhausted quota keeps the dry run
-//! from returning them.
+//! Estimates the CPU and memory that a new pod would get, including the namespace's defaults. The
+//! estimate is needed when the dry run of the pod fails on an exhausted quota, and so returns no
+//! resources.
 
 use k8s_openapi::api::core::v1::Pod;
 
@@ -11,7 +12,8 @@ use crate::observed::pod_status::annotation;
 /// `LimitRanger plugin set: cpu, memory limit for container store; cpu request for init container sidecar`.
 const LIMIT_RANGER: &str = "kubernetes.io/limit-ranger";
 
-/// `wanted` with Kubernetes' own defaults, and with the defaults that the present pod got.
+/// Returns `wanted` with two kinds of default added: a missing request equals the limit, as in
+/// Kubernetes, and the defaults that a `LimitRange` gave to the present `pod` apply again.
 pub(super) fn added_to(wanted: &Resources, pod: &Pod) -> Resources {
     let present = Resources::of(pod.spec.as_ref());
     let noted = annotation(Some(&pod.metadata), LIMIT_RANGER).map_or("", String::as_str);

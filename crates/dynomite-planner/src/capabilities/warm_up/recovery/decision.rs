@@ -1,19 +1,22 @@
-//! Recovers a token without a proven replica, as after a power cut: decides which replica serves, and when.
+//! Decides which replica serves, and when, if a token has no proven replica, as after a power cut.
 //!
 //! ```text
-//! memory only            -> begins empty, or with a copy that lost its donor
-//! the group has no range -> any replica begins, and the others copy it
-//! every replica heard    -> the freshest serves, and the others copy it
-//!   each lacks writes    -> the freshest merges the values of the others first
-//! one missing that may be fresher
-//!   --spec.recovery.waitSeconds--> Serve: the freshest that was heard    Ask: a person decides
-//! every volume empty     -> a person starts empty, or restores
-//! the token follows      -> nothing: it resumes, or copies the home
-//! an empty home          -> a person promotes another datacenter, or accepts the loss
+//! the ring has no volumes          -> start empty, or with a partial copy whose donor is gone
+//! the token owns no keys           -> any replica serves, and the others copy it
+//! every replica is reachable       -> the freshest serves, and the others copy it
+//!   and each is missing writes     -> the freshest first merges in the values of the others
+//! a missing replica may be fresher -> wait for spec.recovery.waitSeconds, and then
+//!                                     Serve: the freshest reachable replica serves
+//!                                     Ask:   an administrator decides
+//! every volume is empty            -> an administrator starts it empty, or restores a backup
+//! another datacenter is the home   -> nothing to decide: the token resumes, or copies the home
+//! the home has lost the data       -> an administrator promotes another datacenter, or
+//!                                     accepts the loss
 //! ```
 //!
-//! Only one replica at a time holds the permission to serve its own data, until it has used it.
-//! Otherwise two replicas with different data could each accept writes that the other misses.
+//! Only one replica at a time has the permission to serve its own data, and keeps it until it has
+//! used it. Otherwise two replicas with different data could each accept writes that the other
+//! misses.
 
 use std::collections::BTreeSet;
 
@@ -59,7 +62,8 @@ enum Decision<'r, 'a> {
     /// The token waits for a missing replica until this time. The notice appears only after
     /// `MISSING_REPLICA_GRACE_PERIOD`.
     Waits(Option<Notice>, Timestamp),
-    /// This replica first merges in values from the other replicas, at most until this time.
+    /// This replica first merges in the writes that only the other replicas have, and then serves.
+    /// The timestamp is the deadline of the merge.
     Merges(&'r Node<'a>, CompareOrder, Timestamp),
     Asks(Lost),
     /// This ring is the home datacenter and has lost the token's data. Only an administrator may
@@ -67,7 +71,8 @@ enum Decision<'r, 'a> {
     EmptyHome(&'r Node<'a>),
 }
 
-/// Adds the Events and waits of each token that no replica serves.
+/// For each token without a proven replica, adds to `step` the Event about its recovery, or the
+/// reason why the recovery must wait.
 pub(crate) fn tell(pass: &Pass<'_>, step: &mut Step) {
     for token in &pass.ring.tokens.by_ordinal {
         match outcome(pass, *token) {
@@ -99,18 +104,21 @@ pub(crate) fn tell(pass: &Pass<'_>, step: &mut Step) {
     }
 }
 
-/// Whether starting the token empty loses data. A cache makes no promise to keep keys, and a group
-/// without a range has none.
+/// Whether starting the token empty counts as a loss of data. It does not for a cache, which makes
+/// no promise to keep keys. Nor does it for a token that owns no keys, as can happen during a
+/// rescale.
 fn had_keys(pass: &Pass<'_>, token: Token) -> bool {
     !pass.cluster.store.kind.is_cache() && !pass.ring.rescale.is_vacant(token)
 }
 
-/// The grant that lets the freshest replica serve its data.
+/// The permission for `node` to serve its own data, if it was chosen as the freshest replica of its
+/// token.
 pub(crate) fn grant(pass: &Pass<'_>, node: &Node<'_>) -> Option<Grant> {
     let Some(Decision::Serves(chosen, _)) = outcome(pass, node.token) else {
         return None;
     };
-    // A used grant is withdrawn before the next grant is given.
+    // Withdraw a grant that the node has already used, because the node must see it withdrawn
+    // before it can use a new grant.
     let given = chosen.name == node.name && permission(node) != Some(Permission::Used);
     given.then(|| Grant::AcceptLocal {
         pod_uid: node.pod_uid().to_owned(),
@@ -131,7 +139,8 @@ pub(crate) fn merge_order(pass: &Pass<'_>, node: &Node<'_>) -> Option<CompareOrd
     })
 }
 
-/// How many racks count, and how many of them have each acknowledged write.
+/// Returns the number of racks that count for quorums, and the number of racks that a write must
+/// reach before it is acknowledged.
 pub(super) fn write_quorum(pass: &Pass<'_>) -> (usize, usize) {
     let counted = &pass.ring.counted;
     let racks = counted.racks(pass.cluster);
@@ -139,9 +148,9 @@ pub(super) fn write_quorum(pass: &Pass<'_>) -> (usize, usize) {
     (racks, pass.cluster.consistency.write.required(fewest))
 }
 
-/// Whether a ring was recreated or copied with only empty volumes, so that its bootstrap backup may
-/// be restored. This is false once the ring has served since its creation: the bootstrap backup
-/// must not replace lost data.
+/// Whether the ring was recreated or copied and has only empty volumes, so that the operator may
+/// restore the backup in `spec.bootstrap`. This is false once the ring has served since its
+/// creation, because that old backup must not silently replace lost data.
 pub(crate) fn is_blank(pass: &Pass<'_>) -> bool {
     if has_served_itself(pass.cluster, pass.observed) != Some(false) {
         return false;
@@ -190,7 +199,7 @@ fn outcome<'r, 'a>(pass: &'r Pass<'a>, token: Token) -> Option<Decision<'r, 'a>>
     let heard: Vec<&Node<'a>> = replicas.iter().filter(heard).copied().collect();
     let broken = replicas.iter().all(|node| node.store_is_broken());
     if heard.is_empty() && !broken {
-        // No pod has started yet.
+        // Decide nothing yet, because no replica has started and reported its data.
         return None;
     }
     let is_missing = |node: &&Node<'a>| {
@@ -216,8 +225,8 @@ fn outcome<'r, 'a>(pass: &'r Pass<'a>, token: Token) -> Option<Decision<'r, 'a>>
     if !served || by_person || restored() || !undeclared.is_empty() {
         return Some(Decision::Asks(found.lost(pass)));
     }
-    // The node that holds the permission keeps it. If its store does not come up, the permission is
-    // withdrawn before another node gets it.
+    // A node that already has the permission to serve keeps it. If that node's store does not come
+    // up, choose nobody for now, so that the permission is withdrawn before another node gets it.
     let holder = permitted(ring, token);
     if holder.is_some_and(|holder| !heard.iter().any(|node| node.name == holder.name)) {
         return None;
@@ -225,8 +234,9 @@ fn outcome<'r, 'a>(pass: &'r Pass<'a>, token: Token) -> Option<Decision<'r, 'a>>
     Some(found.outcome(pass, holder))
 }
 
-/// Whether a node counts as missing although it has a pod: its machine is down, its store container
-/// has not started, or its unproven store hangs. `spec.recovery` limits the wait for such a node.
+/// Whether a node counts as missing although it has a pod. That is so if its Kubernetes node is
+/// down, if its store container has not started, or if its unproven store hangs. `spec.recovery`
+/// limits the wait for such a node.
 fn is_unavailable(node: &Node<'_>) -> bool {
     match &node.report {
         Ok(_) => !node.may_be_proven() && node.store_is_stuck() && !node.store_is_broken(),
@@ -239,15 +249,15 @@ fn has_unread_files(node: &Node<'_>) -> bool {
     unproven.is_some_and(|it| it.applied_position == StoredPosition::Unread)
 }
 
-/// Whether the store of a missing node may still be running. A machine that seems to be down may
-/// only be partitioned off.
+/// Whether the store of a missing node may still be running with its data in memory. A Kubernetes
+/// node that seems to be down may only be partitioned off.
 fn may_hold_memory(node: &Node<'_>) -> bool {
     node.address().is_some() && !node.is_waiting("store") && !leaves(node)
 }
 
-/// Lists the volume claims of racks that served when the `DynomiteCluster` was deleted, but are not
-/// in the spec of the recreated cluster. No pod reads these volumes, yet they may hold the freshest
-/// data.
+/// Lists the volume claims that a recreated `DynomiteCluster` has left out. They belong to racks
+/// that served when the old resource was deleted, but that are not in the new spec. No pod reads
+/// these volumes, yet they may hold the freshest data.
 pub(crate) fn undeclared_claims(pass: &Pass<'_>, ordinal: usize) -> Vec<String> {
     let cluster = pass.cluster;
     let (racks, mut fault) = earlier_racks(cluster, pass.observed);
@@ -266,13 +276,14 @@ pub(crate) fn undeclared_claims(pass: &Pass<'_>, ordinal: usize) -> Vec<String> 
         .collect()
 }
 
-/// Whether a claim may hold data. A `Pending` claim, as of a rack that could never start, has no
-/// volume.
+/// Whether a volume claim may hold data. A `Pending` claim cannot, because it has no volume, for
+/// example if its rack could never start.
 fn may_hold_data(claim: &PersistentVolumeClaim) -> bool {
     pod_status::claim_phase(claim) != Some("Pending")
 }
 
-/// The replicas in removed racks that still count for quorums, and have no pod at the moment.
+/// The names of the replicas that have no pod at the moment, in racks that were removed from the
+/// spec but still count for quorums.
 fn leaving_without_pod(pass: &Pass<'_>, replicas: &[&Node<'_>]) -> BTreeSet<String> {
     let counted = pass.ring.counted.in_use.iter().flatten();
     counted
@@ -282,7 +293,8 @@ fn leaving_without_pod(pass: &Pass<'_>, replicas: &[&Node<'_>]) -> BTreeSet<Stri
         .collect()
 }
 
-/// Whether a node gets the permission to serve in this pass. The Event is emitted only then.
+/// Whether this reconcile sends the node a new permission to serve its own data. The Event about
+/// the recovery is emitted only then.
 fn is_given(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     if permission(node).is_some() {
         return false;
@@ -300,8 +312,8 @@ fn is_given(pass: &Pass<'_>, node: &Node<'_>) -> bool {
         })
 }
 
-/// Whether a node is shutting down. It may still accept writes, and only its next pod will report
-/// them.
+/// Whether a node is shutting down. Such a node may still accept writes, which the operator learns
+/// of only from the node's next pod.
 fn leaves(node: &Node<'_>) -> bool {
     node.terminating() || node.phase() == Some(NodePhase::Draining)
 }
@@ -309,11 +321,11 @@ fn leaves(node: &Node<'_>) -> bool {
 /// What is known about the data of a token's replicas, when none of them has a proof.
 struct Candidates<'r, 'a> {
     token: Token,
-    /// The replica with the freshest data. If known, also why it ranks first, and until when its
-    /// data accepted writes.
+    /// The replica with the freshest data. If known, also the reason why it ranks first, and the
+    /// time until which it accepted writes.
     best: Option<(&'r Node<'a>, Option<(Basis, Timestamp)>)>,
-    /// The other replicas whose data is not superseded, each with the number of its writes that the
-    /// freshest replica is missing.
+    /// The other replicas whose data may be worth merging. Each comes with the number of its writes
+    /// that the freshest replica is missing.
     others: Vec<(&'r Node<'a>, u64)>,
     /// Whether every reachable replica was shut down cleanly, and the freshest replica's files are
     /// intact.
@@ -324,7 +336,7 @@ struct Candidates<'r, 'a> {
     missing: Vec<String>,
     /// Replicas that served later than the freshest replica, but have empty stores now.
     emptied: Vec<String>,
-    /// Replicas with wrong clocks.
+    /// Replicas whose clocks are wrong, so that the times that they report had to be corrected.
     corrected: Vec<String>,
 }
 
@@ -360,8 +372,9 @@ impl<'r, 'a> Candidates<'r, 'a> {
         let witnesses = full.iter().filter(|(node, report)| {
             let volume = volumes.iter().find(|volume| volume.node == node.name);
             let has_data = if pass.cluster.is_durable() {
-                // With durability Disk, the nodes resume the log in their files, so the engines
-                // decide whose votes count.
+                // With durability Disk, the nodes resume the replicated log in their files. So
+                // judge a replica by that log, because the engines decide from it whose votes
+                // count.
                 volume.zip(own).is_some_and(|(it, best)| {
                     (best.has_all_confirmed() || it.has_all_confirmed()) && it.is_ranked_with(best)
                 })
@@ -387,8 +400,8 @@ impl<'r, 'a> Candidates<'r, 'a> {
             best,
             witnesses: witnesses.count(),
             others: others.collect(),
-            // Every replica must have files. One without files may have served last, with a copy
-            // that it had not yet saved to disk.
+            // Require that every replica has files. A replica without files may have served last,
+            // with data that it had copied from a donor and not yet saved to disk.
             in_order: !volumes.is_empty()
                 && volumes.len() == reports.len()
                 && volumes.iter().all(|volume| volume.complete)
@@ -399,7 +412,8 @@ impl<'r, 'a> Candidates<'r, 'a> {
         }
     }
 
-    /// Decides how a token recovers, when no administrator has to be asked first.
+    /// Decides how the token recovers, unless an earlier check has already left that to an
+    /// administrator. `holder` is the node that already has the permission to serve.
     fn outcome(self, pass: &Pass<'_>, holder: Option<&'r Node<'a>>) -> Decision<'r, 'a> {
         if let Some(holder) = holder {
             let event = (EventKind::Normal, reason::FRESHEST_SERVES, String::new());
@@ -456,15 +470,15 @@ impl<'r, 'a> Candidates<'r, 'a> {
             let since = report.unproven.as_ref()?.since;
             since.checked_add(clock_lag(report, pass.now)).ok()
         });
-        // An acknowledged write is on at least `needed` replicas. If fewer are missing, a reachable
-        // replica has every such write.
+        // An acknowledged write is on at least `needed` replicas. So if fewer than `needed`
+        // replicas are missing, every acknowledged write is on some reachable replica.
         let (racks, needed) = write_quorum(pass);
         let has_all = !in_memory && known.is_some_and(|(basis, _)| basis == Basis::AllWrites);
         let has_all = has_all && self.missing.len() < needed && self.witnesses + needed > racks;
         let recovery = &pass.cluster.spec.recovery;
-        // Machines that seem to be down may only be partitioned off. If they form a quorum, they
-        // may still be acknowledging writes, while the reachable replicas could acknowledge none.
-        // So no timeout gives up on them.
+        // Do not give up on unreachable Kubernetes nodes after a timeout if their replicas form a
+        // quorum. They may only be partitioned off, and may still be acknowledging writes. The
+        // reachable replicas could not acknowledge a write without them anyway.
         let replicas = pass.ring.holders(self.token);
         let unreached = replicas.filter(|node| node.host_is_down).count();
         let may_go_on = pass.cluster.gives_up_by_timer() && (needed < 2 || unreached < needed);
@@ -481,12 +495,13 @@ impl<'r, 'a> Candidates<'r, 'a> {
         } else {
             wait
         };
-        // A sidecar of an older release does not report since when it has been without a proof.
+        // The deadlines may be unknown, because a sidecar of an older release does not report since
+        // when it has been without a proof.
         let after = |wait| since.and_then(|since| since.checked_add(wait).ok());
         match (after(MISSING_REPLICA_GRACE_PERIOD), after(wait)) {
             (Some(notice_at), Some(limit)) if pass.now < limit => {
-                // Show no notice at first: after a restart of all pods, it is normal that they come
-                // back one after the other.
+                // Show no message during the grace period, because after a restart of all pods it
+                // is normal that they come back one after the other.
                 let serves = (known.is_some() || in_memory) && may_go_on;
                 let notice =
                     (pass.now >= notice_at).then(|| self.notice(pass, node, limit, serves));
@@ -502,7 +517,7 @@ impl<'r, 'a> Candidates<'r, 'a> {
         }
     }
 
-    /// The Event that says which data the token has from now on.
+    /// Builds the Event that reports which replica serves, and how complete its data is.
     fn event(&self, node: &Node<'_>, basis: Basis, until: Timestamp) -> EventText {
         let (token, name) = (self.token, &node.name);
         let until = seconds(until);
@@ -546,7 +561,8 @@ impl<'r, 'a> Candidates<'r, 'a> {
         format!("{message}. Unreachable, and not waited for any longer: {missing}")
     }
 
-    /// The notice about waiting for a replica that may have fresher data.
+    /// Builds the status message which says that the token waits for a missing replica that may
+    /// have fresher data.
     fn notice(&self, pass: &Pass<'_>, node: &Node<'_>, limit: Timestamp, serves: bool) -> Notice {
         let (token, missing) = (self.token, self.missing.join(", "));
         let then = if serves {
@@ -564,7 +580,7 @@ impl<'r, 'a> Candidates<'r, 'a> {
         Notice::waits(reason::REPLICA_MISSING, message)
     }
 
-    /// The facts that an administrator needs in order to decide.
+    /// Collects the facts that an administrator needs in order to choose which replica serves.
     fn lost(self, pass: &Pass<'_>) -> Lost {
         let until = self.best.and_then(|(_, known)| Some(seconds(known?.1)));
         let holds = |node: &Node<'_>| node.has_proven_files() || node.keys() > 0;
@@ -594,8 +610,9 @@ fn seconds(time: Timestamp) -> Timestamp {
     time.round(Unit::Second).unwrap_or(time)
 }
 
-/// The command that accepts a node's data. If the pod still has a used annotation, this is instead
-/// the command that removes it, so that the old annotation cannot accept a new loss.
+/// The `kubectl` command that lets a node serve its own data, by setting the annotation
+/// `accept-loss`. If the pod still has that annotation from an earlier loss, returns the command
+/// that removes it instead, so that the old annotation cannot accept a new loss.
 fn acceptance(pass: &Pass<'_>, node: &Node<'_>) -> String {
     let (pod, namespace) = (&node.name, &pass.cluster.id.namespace);
     if accepted_by_person(node) {

@@ -1,5 +1,5 @@
-//! When every replica is missing some writes, the freshest replica merges in the rest from the
-//! others before it serves.
+//! Merges the data of a token's replicas after an outage. When every replica is missing some
+//! writes, the freshest replica fetches its missing writes from the others before it serves.
 
 use dynomite_api::contract::{CompareOrder, Merge};
 use dynomite_api::freshness::clock_lag;
@@ -13,14 +13,15 @@ use crate::ring::Node;
 use crate::wait::Notice;
 
 pub(super) enum MergeProgress {
-    /// The replicas are told to run this merge, at most until this time.
+    /// The merge is running. Holds the instruction for the sidecars, and the deadline.
     Running(CompareOrder, Timestamp),
-    /// The merge has finished or is impossible. Holds a sentence for the Event.
+    /// The merge has finished or is impossible. Holds a sentence about the outcome, for the
+    /// Kubernetes Event.
     Ended(String),
 }
 
-/// The progress of the merge into `leader`. Each of `others` comes with the number of its writes
-/// that the leader is missing.
+/// The progress of the merge into `leader`, which here is the freshest replica. Each of `others`
+/// comes with the number of its writes that `leader` is missing.
 pub(super) fn progress(
     pass: &Pass<'_>,
     leader: &Node<'_>,
@@ -78,8 +79,8 @@ pub(super) fn progress(
     }
     let order = CompareOrder {
         pod_uid: String::new(),
-        // The round number is derived from the stores' identities, so it stays the same after a
-        // restart of the operator.
+        // Derive the number of this merge from the pods' UIDs and the stores' run IDs, so that it
+        // stays the same after a restart of the operator.
         round: basis
             .get(..8)
             .and_then(|digits| u64::from_str_radix(digits, 16).ok())
@@ -95,8 +96,8 @@ pub(super) fn progress(
     MergeProgress::Running(order, limit)
 }
 
-/// How long a merge may take. It is at least `MISSING_REPLICA_GRACE_PERIOD`, so that a spec that waits for no missing node
-/// still gets the writes of the reachable nodes.
+/// How long a merge may take. The limit is at least `MISSING_REPLICA_GRACE_PERIOD`, so that the
+/// reachable replicas are still merged if `spec.recovery.waitSeconds` is 0.
 fn time_limit(pass: &Pass<'_>) -> SignedDuration {
     SignedDuration::from_secs(i64::from(pass.cluster.spec.recovery.wait_seconds))
         .max(MISSING_REPLICA_GRACE_PERIOD)

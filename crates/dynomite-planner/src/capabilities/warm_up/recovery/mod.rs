@@ -1,7 +1,8 @@
 //! Recovers a token without a proven replica, as after a power cut.
 //!
 //! `dynomite_api::freshness` ranks the replicas, and `decision` decides whether and when the
-//! freshest serves. Before that, `merge` may bring it the writes of the other replicas.
+//! freshest replica serves. Before it serves, `merge` may copy to it the writes that only other
+//! replicas have.
 
 mod decision;
 mod merge;

@@ -1,4 +1,5 @@
-//! Tests of rings that detach, grow, and adopt the home's ring map.
+//! Tests how linked rings grow: a ring detaches from its home, and later adopts the home's new ring
+//! map (which token owns which keys).
 
 use super::local_writes::{report, wanted, writing};
 use super::*;
@@ -6,11 +7,13 @@ use crate::fake_cluster::Engines;
 use crate::observed::SourceObject;
 use crate::spec::SourceName;
 
-/// The entry `tokens` of a ring with two nodes in each rack, and of such a ring after it has grown.
+/// The ring maps that a home publishes in its link Secret: with two nodes in each rack, and after
+/// it has grown to three.
 const TWO: &str = "1383429731,3530913378";
 const THREE: &str = "1383429731,3530913378:2815085496,4246741261";
 
-/// Copies the link Secret of `far`.
+/// Gives the ring a copy of the link Secret of the remote datacenter `far`, with `tokens` as that
+/// datacenter's ring map.
 fn offer(world: &mut FakeCluster, tokens: &str) {
     let entries = [
         ("address", "far.example:443"),
@@ -222,7 +225,8 @@ fn a_home_grows_alone_and_links_only_afterwards_and_by_its_new_map() {
 
 #[test]
 fn a_datacenter_without_its_link_secret_is_not_reached() {
-    // A ring that has been linked keeps its last valid link.
+    // The Secret with the other datacenter's address is missing. A ring that was linked before
+    // still reaches that datacenter, because it keeps the last valid settings.
     for (was_linked, reason) in [(false, "DatacenterUnreachable"), (true, "Reached")] {
         let mut world = ring(2);
         join(&mut world, TWO);

@@ -1,4 +1,5 @@
-//! Tests of a following ring with `spec.home.localWrites`.
+//! Tests a follower ring that acknowledges writes itself and sends them to the home later
+//! (`spec.home.localWrites`).
 
 use dynomite_api::contract::{DesiredLog, LocalWriteFacts};
 use dynomite_api::crd::LocalWritesStatus;
@@ -25,7 +26,7 @@ pub(super) fn wanted(world: &FakeCluster, node: &str) -> Option<u64> {
         .local_writes
 }
 
-/// Lets every engine report pending writes of 1 MiB each.
+/// Makes every engine report `pending` writes of 1 MiB each that the home has not confirmed.
 pub(super) fn report(
     world: &mut FakeCluster,
     pending: u64,
@@ -127,7 +128,8 @@ fn the_journal_fits_the_engines_memory_and_the_volume() {
         spec["storage"] = storage;
         world.resource.spec = serde_json::from_value(spec).expect("a spec");
         let mut world = writing(world);
-        // The pod keeps its limit until it is replaced.
+        // Remove the memory limit from the spec. The size of the write queue must not grow yet,
+        // because the pod keeps its limit until it is replaced.
         world.edit(|spec| spec.dynomite.resources = None);
         world.pass();
         assert_eq!(wanted(&world, NODES[0]), Some(mebibytes << 20), "{limit}");

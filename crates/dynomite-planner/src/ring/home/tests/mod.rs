@@ -1,4 +1,5 @@
-//! Rings with a home, from their first copy to a failover.
+//! Tests rings that are linked to a home datacenter, from their first copy of the home to a
+//! failover.
 
 mod growth;
 mod local_writes;
@@ -26,7 +27,7 @@ fn epoch(number: u16, home: &str) -> Epoch {
     }
 }
 
-/// Runs twenty passes, and returns the desired documents that they send.
+/// Reconciles twenty times, and returns the desired states that the operator has sent to the nodes.
 fn run(world: &mut FakeCluster) -> Vec<NodeDesired> {
     let actions = (0..20).flat_map(|_| world.pass().actions);
     actions
@@ -178,7 +179,8 @@ fn a_home_that_lost_its_memory_waits_and_then_copies_the_promoted_side() {
     assert!(all_have(&world, "of far"));
     assert_eq!(world.reasons(), ["HomeSpecStale"]);
 
-    // With the home unreachable and all pods deleted, only the status shows that the spec is stale.
+    // Make the home unreachable and delete all pods. Only the status then shows that `spec.home` is
+    // outdated, and still no node may start empty.
     world.far().is_away = true;
     for node in NODES {
         world.kill(node);
@@ -401,7 +403,7 @@ fn no_condition_says_that_a_missing_datacenter_is_reached() {
     run(&mut world);
     assert_eq!(holds(&world, ConditionType::RemotesKnown), "True");
 
-    // `kubectl dynomite detach` empties the home's `remoteDatacenters`.
+    // Empty the home's `remoteDatacenters`, as `kubectl dynomite detach` does.
     let mut world = home(3, 1);
     world.edit(|spec| spec.remote_datacenters.clear());
     run(&mut world);

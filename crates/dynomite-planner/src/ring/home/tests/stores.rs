@@ -1,4 +1,4 @@
-//! Datacenters whose stores have different releases.
+//! Tests linked datacenters whose stores have different versions.
 
 use dynomite_api::annotations::ANNOTATION_SKIP_CHECKS;
 use dynomite_protocol::store::Release;
@@ -17,7 +17,7 @@ fn with_valkeys(mut world: FakeCluster, own: &str, far: &str) -> FakeCluster {
     world
 }
 
-/// Changes the store's image, and makes the image check report this version.
+/// Changes the store's image, and makes the pod that test-runs the new image report this version.
 fn change_store(world: &mut FakeCluster, version: &str) {
     world.edit(|spec| spec.store.image = format!("store:{version}"));
     let mut pod = objects::image_check(&world.cluster(), &[]);

@@ -1,8 +1,9 @@
-//! When a forced promotion is advised, and when it needs a further consent.
+//! Tests when the operator advises making a ring the home by force, and when an administrator must
+//! also consent to the loss of data.
 
 use super::*;
 
-/// A ring that has joined a home that it does not reach.
+/// A ring that is configured to replicate a home, but cannot reach that home.
 fn stranded(has_served: bool) -> FakeCluster {
     let mut world = FakeCluster::new(resource(1, 1));
     if has_served {

@@ -1,4 +1,5 @@
-//! Recovery after a complete outage: which replica serves, the waits, and the messages.
+//! Tests the recovery after all replicas were down: which replica serves, how long it waits, and
+//! what the messages say.
 
 use dynomite_api::contract::{
     Account, AppliedPosition, Bound, Claim, CompareReport, CompareRound, CompareTally,
@@ -19,7 +20,7 @@ fn at(second: i64) -> Timestamp {
     Timestamp::from_second(second).expect("in range")
 }
 
-/// Runs passes, and returns the messages of the recovery Events.
+/// Reconciles `passes` times, and returns the messages of the Events about recovery.
 fn events(world: &mut FakeCluster, passes: usize) -> Vec<String> {
     let mut heard = Vec::new();
     for _ in 0..passes {
@@ -56,8 +57,9 @@ fn off(lives: [(i64, u64); 3]) -> FakeCluster {
     world
 }
 
-/// A ring after a complete outage, whose nodes have an account (a record of the writes that they
-/// have). `lives` gives each node's time, its last write, and whether it shut down cleanly.
+/// A ring after a complete outage, in which each node has recorded which writes it has. `lives`
+/// gives, for each node, the time until which it served, the number of its last write, and whether
+/// it shut down cleanly.
 fn noted(lives: [(i64, u64, bool); 3]) -> FakeCluster {
     let mut world = off(lives.map(|(until, ..)| (until, 5)));
     for (node, (until, last, complete)) in NODES.iter().zip(lives) {
@@ -90,7 +92,7 @@ fn stalled(world: &FakeCluster) -> String {
 #[test]
 fn the_node_with_all_writes_serves_whatever_clock_and_keys_say() {
     for (lives, expected, text) in [
-        // All nodes shut down cleanly, and one of the last has every write.
+        // All nodes shut down cleanly. Node c has every write, although node b stopped later.
         (
             [(50, 7, true), (60, 8, true), (59, 9, true)],
             "ring-c-0",
@@ -128,7 +130,8 @@ fn without_accounts_the_node_that_served_last_serves() {
 
 #[test]
 fn a_clock_that_is_wrong_makes_no_data_fresher() {
-    // Node a served four minutes longer than c, and each node recorded the time by its own clock.
+    // Node a served four minutes longer than node c. It must rank first even if one of the two
+    // recorded the time with a clock that is off by five minutes.
     for (node, off_by) in [("ring-a-0", -300), ("ring-c-0", 300)] {
         let mut world = off([(WEEK, 5), (0, 6), (WEEK - 240, 9)]);
         for _ in 0..2 {
@@ -514,7 +517,8 @@ fn in_memory(racks: usize) -> FakeCluster {
     world
 }
 
-/// Node c keeps its pod and its address, is not ready, and does not answer.
+/// Makes node c unreachable. It keeps its pod and its address, but is not ready and does not
+/// answer.
 fn silence_c(world: &mut FakeCluster, spec_and_status: &serde_json::Value) {
     world.kill("ring-c-0");
     world.mute.push("ring-c-0".to_owned());
@@ -677,7 +681,8 @@ fn a_ring_that_is_applied_again_without_a_rack_asks_unless_the_rack_was_retired(
     }
 }
 
-/// What a replica has on disk after a power cut. A number is the last log entry in its files.
+/// What a replica has on disk after a power cut. The number in a variant is the last log entry in
+/// the replica's files.
 #[derive(Clone, Copy, Debug)]
 enum Files {
     Follower(u64),
@@ -688,8 +693,9 @@ enum Files {
     Missing,
 }
 
-/// A ring after a power cut. Judged by clocks and by the records of writes alone, the first node
-/// would be the freshest.
+/// A ring after a power cut, whose nodes have the given files. The first node would be the freshest
+/// if the log entries in the files were ignored, because it served longest and recorded the most
+/// writes.
 fn after_power_cut(volumes: [Files; 3], is_durable: bool) -> FakeCluster {
     let mut world = noted([(90, 9, false), (60, 8, false), (50, 7, false)]);
     world.edit(|spec| spec.recovery.wait_seconds = 0);
