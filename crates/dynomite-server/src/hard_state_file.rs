@@ -1,4 +1,4 @@
-//! The file that stores the replica's Raft hard state, including its term and vote.
+//! Saves and loads the replica's Raft hard state, which includes its term and vote.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _};
@@ -13,8 +13,8 @@ use crate::volume_watch::WriteFailure;
 
 /// The file's name. It must not change, because existing volumes have the file under this name.
 const NAME: &str = "ballot";
-/// The hard state is overwritten in place. Rewriting one sector needs no free space, and no commit
-/// of the file system's journal.
+/// The file's size, one disk sector. The file is overwritten in place, because rewriting one sector
+/// needs no free space, and no commit of the file system's journal.
 const SECTOR: usize = 512;
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
@@ -26,7 +26,8 @@ pub(crate) struct HardStateFile {
 }
 
 impl HardStateFile {
-    /// Returns the saved hard state too, which is empty if there is none.
+    /// Opens the hard state file in `dir`. Also returns the saved hard state, which is empty if
+    /// there is none.
     pub(crate) fn open(dir: &Path, failure: WriteFailure) -> (Self, Bytes) {
         let mut saved = Vec::new();
         let read = File::open(dir.join(NAME))
@@ -43,9 +44,13 @@ impl HardStateFile {
     }
 
     /// Saves the hard state. If that fails, deletes the file instead, and retries until the old
-    /// state is gone from the disk. Without a file, the replica only has to be admitted again after
-    /// its next start, so a full volume blocks no election. While this call blocks, the replica
-    /// does not count for a quorum, and its clients' requests go to other replicas.
+    /// state is gone from the disk.
+    ///
+    /// Deleting is safe, because a replica that starts without the file does not count towards a quorum
+    /// until it is admitted again as a voter. So a full volume blocks no election.
+    ///
+    /// While this call blocks, the replica does not count towards a quorum, and its clients' requests go
+    /// to other replicas.
     pub(crate) fn replace(&mut self, hard_state: &[u8]) {
         let mut is_first = true;
         while let Err(error) = self
@@ -63,9 +68,11 @@ impl HardStateFile {
         }
     }
 
-    /// Syncs the store's folder if it has changed. A store does not sync the directory entry of a
-    /// new `appendonlydir`, and Redis 6 does not sync that of a rewritten file. A durable replica
-    /// counts for a quorum once it has saved a hard state, so those entries must be on disk first.
+    /// Syncs the store's folder if its entries have changed. A store does not sync the directory
+    /// entry of a new `appendonlydir`, and Redis 6 does not sync that of a rewritten file.
+    ///
+    /// Those entries must reach the disk before the hard state does. Once the hard state is saved, the
+    /// replica counts towards the quorum for writes that must survive a power cut.
     fn sync_store_folder(&mut self) -> io::Result<()> {
         let folder = self.dir.with_file_name(STORE_FOLDER);
         let changed = fs::metadata(&folder).and_then(|it| it.modified()).ok();
@@ -84,8 +91,8 @@ impl HardStateFile {
             .truncate(false)
             .open(self.dir.join(NAME))?;
         if file.metadata()?.len() == 0 {
-            // A new file and its new folder survive a power cut only after their parent directories
-            // are synced.
+            // Sync the file's folder and that folder's parent, because otherwise a new file may not
+            // survive a power cut.
             for folder in std::path::absolute(&self.dir)?.ancestors().take(2) {
                 File::open(folder)?.sync_all()?;
             }

@@ -1,5 +1,6 @@
-//! The files of the journal of local writes. They hold acknowledged writes, so they are synced to
-//! disk, unlike the backlog.
+//! Writes and syncs the files of the *journal*. The journal holds the writes that this datacenter
+//! has acknowledged itself, until the home has confirmed them. So these files are synced to disk,
+//! unlike those of the replication backlog.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -13,12 +14,14 @@ use bytes::Bytes;
 /// root. Each may have a new entry.
 const DIRECTORIES: usize = 3;
 
-/// One thread appends while another thread syncs.
+/// The files with the acknowledged writes that the home has not confirmed yet. One thread appends
+/// to them while another thread syncs them.
 pub(crate) struct JournalFiles {
     folder: PathBuf,
     /// The files that were written since the last sync began.
     unsynced: Mutex<BTreeMap<String, Arc<File>>>,
-    /// The error of the last failed sync. The next append returns it, so that the status shows it.
+    /// The error of the last failed sync. The next append returns this error, so that it appears in
+    /// the node's status.
     failure: Mutex<Option<io::ErrorKind>>,
 }
 
@@ -47,8 +50,8 @@ impl JournalFiles {
             .iter()
             .try_for_each(|piece| writer.write_all(piece))?;
         writer.flush()?;
-        // Insert the file after writing, because a concurrent sync may have removed it from the
-        // map.
+        // Mark the file as unsynced after writing, not before, because a concurrent sync may remove
+        // it from the map meanwhile.
         self.unsynced().insert(name.to_owned(), Arc::clone(&file));
         self.failure().take().map_or(Ok(()), |it| Err(it.into()))
     }

@@ -1,4 +1,5 @@
-//! The `dynomite` binary: sockets and a clock around `dynomite-engine`.
+//! The `dynomite` binary. It adds sockets, files and a clock to `dynomite-engine`, which does no IO
+//! itself.
 //!
 //! | files, in reading order | contents |
 //! |---|---|
@@ -7,11 +8,11 @@
 //! | `driver/threads`, `thread_count` | the threads that run the loop, and their number |
 //! | `background`, `driver_event` | the thread for everything that may block |
 //! | `listener`, `socket`, `driver/` | accepting, dialling, reading and writing |
-//! | `access_file/`, `driver/admission`, `tls_handshake` | the access file, and TLS with clients and peers |
+//! | `access_file/`, `driver/admission`, `tls_handshake` | the file with users and TLS keys, and TLS with clients and peers |
 //! | `netflix_cipher/` | the encryption of Netflix's engine, for peers without TLS |
 //! | `seeds_provider` | polling for the list of peers |
-//! | `volume`, `hard_state_file`, `volume_watch` | the backlog, the saved votes, and whether the volume accepts writes |
-//! | `journal_files` | writing and syncing the files with local writes |
+//! | `volume`, `hard_state_file`, `volume_watch` | the replication backlog on disk, the saved Raft votes, and whether the volume accepts writes |
+//! | `journal_files` | the files with acknowledged writes that the home datacenter has not confirmed yet |
 //! | `admin/` | the admin port: routes, `/info` and metrics |
 //! | `limits` | limits and timeouts |
 
@@ -115,7 +116,7 @@ fn run(flags: &Flags) -> anyhow::Result<()> {
     }
     let ended = driver::run(&config, threads, access, source);
     if let Some(path) = &flags.pid_file {
-        // The process exits whether or not the file can be removed.
+        // Ignore an error, because the process exits whether or not the file can be removed.
         let _ = std::fs::remove_file(path);
     }
     ended

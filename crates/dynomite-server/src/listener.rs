@@ -1,4 +1,5 @@
-//! Listeners: for clients, for peers, for the node's own programs, for the admin port.
+//! Binds the listening sockets: for clients, for peers, for the other programs of the node, and for
+//! the admin port.
 
 use std::fs::Permissions;
 use std::io;
@@ -12,7 +13,8 @@ use socket2::{Domain, SockAddr, Type};
 
 use crate::socket::{Socket, shown_address};
 
-/// Owner and group may connect to the local socket.
+/// The file mode of the Unix socket for trusted local clients. Only its owner and its Unix group
+/// may connect.
 const LOCAL_SOCKET_MODE: u32 = 0o660;
 
 /// A bound listener that never blocks.
@@ -54,8 +56,9 @@ fn bind_unix(path: &str) -> io::Result<socket2::Socket> {
     Ok(socket)
 }
 
-/// In a pod that has an IPv6 address, `0.0.0.0` binds both IPv4 and IPv6. The configuration has no
-/// setting for that, because Netflix's engine must be able to read the same file.
+/// Binds a TCP socket. In a pod that has an IPv6 address, `0.0.0.0` binds both IPv4 and IPv6. That
+/// is automatic and has no setting, because Netflix's Dynomite must be able to read the same
+/// configuration file.
 fn bind_tcp(mut address: SocketAddr, pod_addresses: &str) -> io::Result<socket2::Socket> {
     let has_ipv6 = pod_addresses
         .split(',')
@@ -92,7 +95,7 @@ impl Listener {
         Ok((socket, shown_address(address)))
     }
 
-    /// `None` for a Unix socket.
+    /// Converts this into a standard TCP listener. `None` for a Unix socket.
     pub(crate) fn into_tcp(self) -> Option<std::net::TcpListener> {
         self.0.local_addr().ok()?.as_socket()?;
         Some(self.0.into())

@@ -18,7 +18,8 @@ const VERBOSITY_MAX: u8 = 11;
 static VERBOSITY: AtomicU8 = AtomicU8::new(0);
 static FILTER: OnceLock<reload::Handle<LevelFilter, Registry>> = OnceLock::new();
 
-/// The levels of Netflix's engine run from 0 to 11; 5 is "notice".
+/// Maps a verbosity of Netflix's Dynomite to a log level. Its verbosities run from 0 to 11, and 5
+/// is "notice".
 fn level(verbosity: u8) -> LevelFilter {
     match verbosity {
         0..=3 => LevelFilter::ERROR,
@@ -34,7 +35,8 @@ pub(crate) fn change_verbosity(change: impl FnOnce(u8) -> u8) {
     let verbosity = change(VERBOSITY.load(Ordering::Relaxed)).min(VERBOSITY_MAX);
     VERBOSITY.store(verbosity, Ordering::Relaxed);
     if let Some(filter) = FILTER.get() {
-        // This fails only without a subscriber, and then there is no log to change.
+        // Ignore an error: the reload fails only without a `tracing` subscriber, and then there is
+        // no log to change.
         let _ = filter.reload(level(verbosity));
     }
 }

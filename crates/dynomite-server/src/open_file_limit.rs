@@ -1,16 +1,19 @@
-//! Open files: every client needs one, and so do the store, the peers and the admin port.
+//! Raises the limit on open files, and fits the number of clients into it. Every client needs a
+//! file descriptor, and so do the store, the peers and the admin port.
 
 use dynomite_protocol::store::lifted_limits::DEFAULT_CLIENTS;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::limits::RESERVED_FILES;
 
-/// The upper bound for a client limit that comes from the store's `maxclients`.
+/// The most clients that the engine can accept. The engine adopts the store's `maxclients` as its
+/// own limit, but never goes above this bound.
 pub(crate) struct ClientRoom(u64);
 
 impl ClientRoom {
-    /// Call it after [`make_room_for`]. `max_client_connections` lowers the bound only if it
-    /// differs from its default, so that a higher `maxclients` can take effect.
+    /// Computes the bound from the limit on open files, so call it after [`make_room_for`] has
+    /// raised that limit. `max_client_connections` lowers the bound only if it differs from its
+    /// default. Otherwise that default would override a higher `maxclients`.
     pub(crate) fn new(max_client_connections: usize) -> Self {
         let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let room = files.saturating_sub(RESERVED_FILES as u64).max(1);

@@ -1,4 +1,5 @@
-//! The florida seeds provider: an HTTP server, usually the sidecar, that knows the ring.
+//! Polls the *seeds provider*, an HTTP server that lists the engine's peers (*seeds*). The provider
+//! is usually the sidecar, and speaks the protocol of Netflix's Florida.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,8 +23,9 @@ use crate::listener;
 const DEFAULT_REQUEST: &str = "GET /REST/v1/admin/get_seeds HTTP/1.0\r\nHost: 127.0.0.1\r\n\
      User-Agent: HTMLGET 1.0\r\n\r\n";
 
-/// The provider's answer. Peers and quorum racks come together, so that the engine never has the
-/// peers without knowing which racks count.
+/// The ring's topology and replication settings, from one response of the provider. They are
+/// applied together, so that the engine never knows its peers without knowing which racks count
+/// towards a quorum.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ProvidedRing {
     pub(crate) seeds: Arc<[Seed]>,
@@ -31,11 +33,13 @@ pub(crate) struct ProvidedRing {
     pub(crate) quorum_racks: Vec<String>,
     pub(crate) order: Option<DesiredOrder>,
     pub(crate) rescale: Option<Box<DesiredRescale>>,
-    /// The loopback address from which a follower's store replicates.
+    /// The loopback address at which the engine listens for its own store. On a follower, the store
+    /// replicates from that address.
     pub(crate) feed: Option<(String, u16)>,
 }
 
-/// The provider's address, and the request to send.
+/// A client of the HTTP server that lists the peers. It holds that server's address, and the
+/// request to send.
 pub(crate) struct Florida {
     host: String,
     port: u16,
@@ -43,8 +47,9 @@ pub(crate) struct Florida {
 }
 
 impl Florida {
-    /// Reads the environment variables of Netflix's engine. In that engine,
-    /// `DYNOMITE_FLORIDA_REQUEST` is a whole HTTP request; here a bare path is accepted too.
+    /// Reads the address and the request from the same environment variables as Netflix's Dynomite.
+    /// There, `DYNOMITE_FLORIDA_REQUEST` must be a whole HTTP request. Here, a bare path is
+    /// accepted too.
     pub(crate) fn from_env() -> Self {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
         let port = variable("DYNOMITE_FLORIDA_PORT").and_then(|port| port.parse().ok());
@@ -62,8 +67,8 @@ impl Florida {
         }
     }
 
-    /// Fetches the ring. `parsed` caches the last list, so that an unchanged list is not parsed
-    /// again.
+    /// Fetches the list of peers and the replication settings. `parsed` caches the last list, so
+    /// that an unchanged list is not parsed again.
     async fn ask(&self, parsed: &mut (String, Arc<[Seed]>)) -> anyhow::Result<ProvidedRing> {
         let mut stream = TcpStream::connect((self.host.as_str(), self.port)).await?;
         stream.write_all(self.request.as_bytes()).await?;
@@ -82,8 +87,8 @@ impl Florida {
                     seeds: Arc::clone(&parsed.1),
                     quorum_racks: quorum_racks(&answer),
                     order: header(&answer, ORDER_HEADER).and_then(|it| DesiredOrder::parse(&it)),
-                    // An invalid ring map fails the whole answer, because seeds without their map
-                    // would route keys to the wrong nodes.
+                    // Reject the whole response if its map of key ranges is invalid. With the peers
+                    // but without that map, the engine would route keys to the wrong nodes.
                     rescale: header(&answer, RESCALE_HEADER)
                         .map(|it| serde_json::from_str(&it))
                         .transpose()
@@ -95,8 +100,8 @@ impl Florida {
     }
 }
 
-/// The body of an HTTP answer, when all of it is there: by its announced length, or by the end of
-/// the connection.
+/// Returns the body of an HTTP response, or `None` if it is not complete yet. It is complete when
+/// it has its `Content-Length`, or without that header when the connection has `ended`.
 fn body(answer: &[u8], ended: bool) -> anyhow::Result<Option<String>> {
     let Some(end) = answer.windows(4).position(|window| window == b"\r\n\r\n") else {
         if ended || answer.len() > MAX_SEEDS_HEAD {
@@ -138,7 +143,8 @@ fn header(answer: &[u8], wanted: &str) -> Option<String> {
     named.next()
 }
 
-/// Accepts only a loopback address, because whoever connects to that address receives all writes.
+/// Parses the header with the address from which this node's store replicates. Accepts only a
+/// loopback address, because whoever connects to that address receives all writes.
 fn feed(answer: &[u8]) -> Option<(String, u16)> {
     let address: SocketAddr = header(answer, FEED_HEADER)?.parse().ok()?;
     address
@@ -153,7 +159,8 @@ fn quorum_racks(answer: &[u8]) -> Vec<String> {
     racks.map(str::to_owned).collect()
 }
 
-/// Listens for the store. Returns the address, or `None` if that fails.
+/// Starts listening at `feed`, the address from which this node's store replicates. Returns that
+/// address, or `None` if it cannot be bound.
 async fn listen_for_store(feed: (String, u16), events: &EventSender) -> Option<(String, u16)> {
     let listener = listener::bind(&Endpoint::Tcp(feed.0.clone(), feed.1), 8);
     let listener = listener
@@ -163,7 +170,8 @@ async fn listen_for_store(feed: (String, u16), events: &EventSender) -> Option<(
     Some(feed)
 }
 
-/// Polls the provider, and tells the driver when the answer changes.
+/// Polls for the list of peers and the replication settings, and tells the IO loop when they
+/// change.
 pub(crate) async fn poll(provider: Florida, every: Duration, events: EventSender) {
     let mut last: Option<ProvidedRing> = None;
     let mut empty = 0;
@@ -193,8 +201,9 @@ pub(crate) async fn poll(provider: Florida, every: Duration, events: EventSender
                 complained = true;
             }
         }
-        // Poll faster while the ring is unknown, because the node cannot serve, and during a
-        // rescale, because a move waits for its next task.
+        // Poll faster while the peers are unknown, because the node cannot serve until then. Also
+        // poll faster during a rescale, because each step of a key migration waits for the next
+        // poll.
         let usual = every.max(SEEDS_INTERVAL_MIN);
         let has_task = |it: &ProvidedRing| it.rescale.as_ref().is_some_and(|it| it.task.is_some());
         let interval = if last.as_ref().is_none_or(has_task) {

@@ -1,4 +1,4 @@
-//! One type for TCP and Unix sockets, and a form of it for async code.
+//! Wraps TCP and Unix sockets in one type, and provides an async variant of that type.
 
 use std::io::{self, IoSlice, Read, Write};
 use std::net::{Shutdown, SocketAddr};
@@ -12,7 +12,8 @@ use tokio::net::{TcpStream, UnixStream};
 
 use crate::limits::KEEP_ALIVE_INTERVAL;
 
-/// An address for `CLIENT LIST`. Tools that parse that list expect a port, even for a Unix socket.
+/// Formats an address for `CLIENT LIST`. A Unix socket is shown as `unix:0`, because tools that
+/// parse that list expect a port.
 pub(crate) fn shown_address(address: Option<SocketAddr>) -> String {
     address.map_or_else(
         || "unix:0".to_owned(),
@@ -100,8 +101,9 @@ impl AsRawFd for Socket {
     }
 }
 
-// These use `rustix`, which calls the kernel directly. In a multi-threaded process, the C library
-// makes each call a cancellation point, which costs time.
+// Reads and writes use `rustix`, which calls the kernel directly and is faster here. In a
+// multi-threaded process, the C library makes each such call a cancellation point, which costs
+// time.
 impl Read for &Socket {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         Ok(recv(&self.0, buffer, RecvFlags::empty())?.0)
@@ -125,8 +127,8 @@ impl Write for &Socket {
     }
 }
 
-/// A socket that the background thread uses for a handshake or for the first queries. Tokio's
-/// `TcpStream` is used only for readiness here, so it works for a Unix socket too.
+/// An async socket, with which the background thread runs a TLS handshake or queries the store. It
+/// wraps Tokio's `TcpStream` only to wait for readiness, so it works for a Unix socket too.
 pub(crate) struct AsyncSocket(TcpStream);
 
 impl AsyncSocket {

@@ -1,4 +1,4 @@
-//! How many threads serve requests.
+//! Decides how many threads serve requests.
 //!
 //! A single thread needs the least CPU time per request, because it builds the largest batches. So
 //! another thread is added only while all serving threads are busy.
@@ -10,10 +10,11 @@ use rustix::time::{ClockId, clock_gettime};
 use crate::limits::{BUSY_THREAD, MAX_THREADS};
 
 pub(crate) struct ThreadCount {
-    /// The value of `DYNOMITE_THREADS`.
+    /// The number of threads, if `DYNOMITE_THREADS` fixes it. Otherwise the number follows the
+    /// load.
     fixed: Option<u8>,
     wanted: u8,
-    /// The time of the last review, and the CPU time of the process until then.
+    /// When the number of threads was last adjusted, and the process's CPU time at that moment.
     reviewed: (Instant, Duration),
 }
 
@@ -34,7 +35,7 @@ impl ThreadCount {
         self.fixed.unwrap_or(MAX_THREADS)
     }
 
-    /// Adjusts the number of threads to the CPU usage since the last review.
+    /// Adjusts the number of threads to the CPU usage since the previous call.
     pub(crate) fn review(&mut self, now: Instant) {
         if self.fixed.is_none() {
             let used = processor_time();

@@ -1,7 +1,7 @@
-//! TLS handshakes with clients and peers. They run on the background thread.
+//! Performs the TLS handshakes with clients and peers, on the background thread.
 //!
-//! Engines without TLS skip a `ClientHello` as garbage and send no reply, so they cannot be
-//! distinguished from a slow engine except by a timeout. Therefore an engine asks its peer first:
+//! An engine without TLS skips a `ClientHello` as garbage and sends no reply. Only a timeout could
+//! then distinguish it from a slow engine. So an engine first asks its peer whether it speaks TLS:
 //!
 //! ```text
 //!   dials                                       accepts
@@ -11,8 +11,9 @@
 //!     │◀────────────────────── a blank, over TLS ─│  "your certificate is accepted"
 //! ```
 //!
-//! The blank (a space character) is needed because in TLS 1.3 the dialling side finishes its
-//! handshake before its certificate is checked.
+//! The blank (a space character) tells the dialling side that its certificate was accepted. That is
+//! needed because in TLS 1.3 the dialling side finishes its handshake before its certificate is
+//! checked.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::Ipv4Addr;
@@ -33,11 +34,13 @@ use crate::socket::{AsyncSocket, Socket, would_block};
 /// The first byte of every TLS connection. Neither RESP nor the peer protocol begins with it.
 pub(crate) const TLS_BEGINS: u8 = 0x16;
 
-/// The alert `handshake_failure`, for a client that begins TLS at an engine without keys.
+/// The TLS alert `handshake_failure`. It is sent to a client that starts TLS although the engine
+/// has no certificate.
 pub(crate) const NO_TLS_ALERT: &[u8] = &[0x15, 3, 3, 0, 2, 2, 40];
 
-/// The probe that asks a peer for TLS. Its PING claims to come from another datacenter, so that the
-/// peer does not mistake the sender for a coordinator without sequence numbers.
+/// The message that asks a peer whether it speaks TLS. It ends with a `PING`, which a peer without
+/// TLS answers. That `PING` claims to come from another datacenter. Otherwise the peer would take
+/// the sender for a local node that sends its writes without sequence numbers.
 pub(crate) const QUESTION: &[u8] = b"TLS?   $2014$ 1 3 0 1 0 *1 h *14\r\n*1\r\n$4\r\nPING\r\n";
 const YES: u8 = b'Y';
 const REQUIRED: u8 = b'R';
@@ -94,7 +97,8 @@ fn certificate_fault(error: &rustls::Error) -> Option<String> {
     use CertificateError as Fault;
     let fault = match error {
         rustls::Error::InvalidCertificate(fault) => fault,
-        // A client withholds a certificate if this engine cannot check its kind of key.
+        // Name the key as a possible cause, because a client sends no certificate if this engine
+        // does not support its kind of key.
         rustls::Error::NoCertificatesPresented => {
             return Some("it has no certificate, or an unsupported key such as P-521".to_owned());
         }
@@ -168,8 +172,9 @@ pub(crate) enum Offer {
     ToPeer(Option<PeerKeys>),
 }
 
-/// Answers the handshake that begins with the bytes `first`. Concurrent handshakes are limited only
-/// by the limit on sessions. With a lower limit, a few stalled handshakes would lock everybody out.
+/// Accepts a TLS handshake, of which the bytes `first` were already read. Concurrent handshakes are
+/// limited only by the engine's connection limit. With a lower limit, a few stalled handshakes
+/// would lock everybody out.
 pub(crate) async fn accept(socket: Socket, first: &[u8], offer: Offer) -> HandshakeEnd {
     let from = socket.remote();
     let failed = |why: String| HandshakeEnd::Failed { from, why };
@@ -207,7 +212,7 @@ async fn linger(socket: &AsyncSocket) {
         return;
     }
     let drained = async { while socket.read(&mut [0; 512]).await.is_ok() {} };
-    // The socket is dropped whether or not this times out.
+    // Ignore a timeout, because the socket is dropped either way.
     let _ = timeout(LINGER_TIMEOUT, drained).await;
 }
 
@@ -267,12 +272,12 @@ pub(crate) enum PeerOffers {
     Tls,
 }
 
-/// Asks a peer whether it supports TLS. After [`PeerOffers::Clear`], the connection cannot be
-/// reused.
+/// Asks a peer whether it supports TLS. If it does not ([`PeerOffers::Clear`]), the caller must
+/// open a new connection for plaintext.
 pub(crate) async fn ask(socket: &AsyncSocket) -> io::Result<PeerOffers> {
     socket.write_all(QUESTION).await?;
-    // Use a buffer that holds a longer answer completely, because closing with unread input would
-    // reset the connection.
+    // Use a large buffer, so that the longer answer of a peer without TLS is read completely.
+    // Closing with unread input would reset the connection.
     let mut answer = [0; 512];
     let count = socket.read(&mut answer).await?;
     Ok(match answer[..count] {
@@ -321,7 +326,7 @@ async fn receive(socket: &AsyncSocket, tls: &mut rustls::Connection) -> Result<(
     process(socket, tls).await
 }
 
-/// Handles the records that have arrived, and sends the next message or an alert.
+/// Processes the TLS records that have arrived, and sends the next handshake message or an alert.
 async fn process(socket: &AsyncSocket, tls: &mut rustls::Connection) -> Result<(), HandshakeError> {
     let processed = tls.process_new_packets();
     let sent = send(socket, tls).await;

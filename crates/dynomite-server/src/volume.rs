@@ -1,9 +1,10 @@
-//! The engine's directory on the data volume: the hard state file `ballot`, and the folder
-//! `backlog`.
+//! Manages the engine's files on the data volume: the Raft hard state in the file `ballot`, and the
+//! replication backlog in the folder `backlog`.
 //!
-//! Each has a thread, so that no request waits for the volume, and no vote waits for the backlog.
-//! The journal of local writes shares the backlog's folder and thread. A third thread syncs the journal,
-//! and a fourth watches the volume.
+//! The hard state and the backlog are each written by their own thread. So no request waits for the
+//! volume, and no vote waits for the backlog. The backlog's thread and folder are also used for the
+//! *journal*, the acknowledged writes that the home has not confirmed yet. A third thread syncs the
+//! journal, and a fourth watches the volume's free space and errors.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
@@ -22,40 +23,48 @@ use crate::hard_state_file::HardStateFile;
 use crate::journal_files::JournalFiles;
 use crate::volume_watch::{self, WriteFailure};
 
-/// The limit on the bytes of entries that are queued for a slow volume, in addition to twice the
-/// largest job. Further entries are dropped, which leaves a gap in the backlog.
+/// How many bytes of log entries may wait to be written to a slow volume. The limit is this value
+/// plus twice the largest queued write. Further entries are dropped, which leaves a gap in the
+/// replication backlog.
 const QUEUED_BYTES: usize = 16 << 20;
-/// The interval between trims of the backlog, and between syncs of the journal.
+/// How often the replication backlog is trimmed, and how often the journal of unconfirmed local
+/// writes is synced to disk.
 const TRIM_AND_SYNC_INTERVAL: Duration = Duration::from_secs(1);
-/// At shutdown: how long to wait for the queued backlog entries to be written.
+/// At shutdown, how long to wait for the queued log entries to be written to the replication
+/// backlog.
 const LAST_WRITES_TIMEOUT: Duration = Duration::from_millis(300);
-/// At shutdown: how much longer to wait for the journal to be synced.
+/// At shutdown, how much longer to wait for the journal of unconfirmed local writes to be synced.
 const LAST_SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The jobs that the backlog's thread has not finished.
+/// The state of the job queue of the thread that writes the replication backlog. `bytes` is the
+/// size of its unfinished jobs.
 #[derive(Default)]
 struct Queue {
     bytes: AtomicUsize,
-    /// The process is exiting, so only the jobs that must not be dropped are carried out.
+    /// Whether the process is exiting. The thread then skips the jobs that may be dropped.
     is_ending: AtomicBool,
 }
 
 pub(crate) struct Volume {
     hard_states: Sender<Bytes>,
-    /// `None` tells the thread to exit.
+    /// The jobs for the thread that writes the replication backlog. `None` tells that thread to
+    /// exit.
     jobs: Sender<Option<BacklogJob>>,
     queue: Arc<Queue>,
-    /// The thread that syncs the journal. It exits after the backlog's thread.
+    /// The thread that syncs the journal of unconfirmed local writes. It exits after the thread
+    /// that writes the backlog.
     syncing: JoinHandle<()>,
     /// Dropping this sender stops the thread that watches the volume.
     _is_watched: Sender<()>,
-    /// Since the queue was last empty: the largest job, and whether a job was dropped.
+    /// The size of the largest job since the queue was last empty. `has_gap` is whether a job was
+    /// dropped in that time.
     largest: usize,
     has_gap: bool,
 }
 
 impl Volume {
-    /// Starts the threads, which `report` their outcomes. Returns the saved hard state too.
+    /// Starts the threads that access the volume. They pass their results to `report`. Also returns
+    /// the saved Raft hard state.
     pub(crate) fn open(
         dir: PathBuf,
         report: impl Fn(VolumeEvent) + Clone + Send + 'static,
@@ -106,7 +115,8 @@ impl Volume {
         ))
     }
 
-    /// Queues a job. The threads exit only when `self` is dropped, so sending cannot fail.
+    /// Queues a job for one of the threads that access the volume. Sending cannot fail, because
+    /// those threads exit only when `self` is dropped.
     pub(crate) fn give(&mut self, job: VolumeJob) {
         match job {
             VolumeJob::SaveHardState(hard_state) => drop(self.hard_states.send(hard_state)),
@@ -150,7 +160,8 @@ impl Drop for Volume {
     }
 }
 
-/// Syncs the journal periodically, and a last time when the sender of `closing` is dropped.
+/// Periodically syncs the journal, which holds the acknowledged writes that the home has not
+/// confirmed yet. Syncs a last time when the sender of `closing` is dropped.
 fn keep_synced(journal: &JournalFiles, failure: &WriteFailure, closing: &Receiver<()>) {
     let (mut is_open, mut began) = (true, Instant::now());
     while is_open {
@@ -190,7 +201,7 @@ fn keep_backlog(
 struct Folder {
     path: PathBuf,
     journal: Arc<JournalFiles>,
-    /// Only the first of many failed writes is logged.
+    /// Whether the last write has failed. It is used to log only the first of many failed writes.
     has_failed: bool,
     failure: WriteFailure,
 }

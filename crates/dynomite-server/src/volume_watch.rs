@@ -11,13 +11,14 @@ use std::time::Duration;
 use dynomite_engine::VolumeCondition;
 use dynomite_protocol::store::volume::{GROWING_FOLDERS, STORE_FOLDER, XFS, preallocated, reserve};
 
-/// An upper bound on a store's write rate. It is used to schedule the next check before the free
-/// space can fall below the reserve.
+/// An upper bound on how fast a store fills the volume. The next check is scheduled before the
+/// volume could become nearly full at this rate.
 const BYTES_PER_MILLISECOND: u64 = 256 << 10;
 const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(25);
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The error of the last failed write, until a write to the volume succeeds again.
+/// The error of the last failed write to the volume, shared between threads. It is cleared when a
+/// write succeeds again.
 #[derive(Clone, Default)]
 pub(crate) struct WriteFailure(Arc<Mutex<Option<String>>>);
 
@@ -32,8 +33,9 @@ impl WriteFailure {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the failure if a test write still fails. An idle ring writes nothing, so only a test
-    /// write shows that the volume works again.
+    /// Returns the recorded error if a test write to the volume still fails. The test write is
+    /// needed because an idle ring writes nothing, and so would never notice that the volume works
+    /// again.
     fn confirm(&self, dir: &Path) -> Option<String> {
         self.text().as_ref()?;
         match try_write(dir) {
@@ -73,7 +75,8 @@ fn set_aside(volume: &Path) -> u64 {
     files.map(|it| preallocated(it.len(), it.blocks())).sum()
 }
 
-/// Reports each change, until the sender of `closing` is dropped.
+/// Checks the volume periodically, and calls `report` whenever its condition changes: whether it is
+/// nearly full, and whether writes fail. Returns when the sender of `closing` is dropped.
 pub(crate) fn watch(
     dir: &Path,
     failure: &WriteFailure,

@@ -1,4 +1,4 @@
-//! Runs the applications of `tests/applications` against a ring on loopback.
+//! Tests that the real applications in `tests/applications` work against a ring on loopback.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::SocketAddr;
@@ -56,7 +56,7 @@ impl Application {
         self.child.stdin.as_mut().unwrap().write_all(b"\n").unwrap();
     }
 
-    /// Lets the application run to its end. All its checks must hold.
+    /// Lets the application run to its end, and asserts that it exits successfully.
     pub fn finish(mut self) {
         drop(self.child.stdin.take());
         for line in self.output.lines() {
@@ -102,7 +102,8 @@ fn frameworks_work_in_database_1_while_leaders_are_killed_in_long_runs() {
     }
     ring.wait_until_equal();
 
-    // Laravel flushes its cache at the end. Only its queue is in database 0.
+    // Expect only Laravel's queue to remain in database 0. Its cache is in database 1, and Laravel
+    // flushes that at the end.
     applications.into_iter().for_each(Application::finish);
     let mut client = ring.client(entry);
     let keys = client.ask(&["KEYS", "*"]).texts();

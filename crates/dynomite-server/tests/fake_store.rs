@@ -1,4 +1,4 @@
-//! A fake store that listens on a Unix socket, in a thread.
+//! Runs a fake Redis server on a Unix socket, in a thread of the test.
 
 use std::collections::HashMap;
 use std::io::{Read as _, Write as _};
@@ -21,8 +21,8 @@ struct Shared {
     closes_at_unknown: bool,
 }
 
-/// Supports PING, ECHO, GET, SET and INFO as Redis 6.0 does. Dropping it stops the store and closes
-/// its connections.
+/// A fake store that supports `PING`, `ECHO`, `GET`, `SET` and `INFO`, as Redis 6.0 does. Dropping
+/// it stops the store and closes its connections.
 pub struct FakeStore {
     path: PathBuf,
     shared: Arc<Mutex<Shared>>,
@@ -51,7 +51,8 @@ impl FakeStore {
         }
     }
 
-    /// The store closes a connection after any command that it does not know, as ARDB does.
+    /// Makes the store close a connection after any command that it does not know, as the
+    /// Redis-compatible server ARDB does.
     pub fn closing_at_unknown_commands(self) -> Self {
         self.shared.lock().unwrap().closes_at_unknown = true;
         self
@@ -61,7 +62,7 @@ impl FakeStore {
         self.shared.lock().unwrap().data.get(key).cloned()
     }
 
-    /// The store executes nothing until `steps` returns.
+    /// Runs `steps`, during which the store executes no commands.
     pub fn stall_during(&self, steps: impl FnOnce()) {
         let _held = self.shared.lock().unwrap();
         steps();
@@ -76,7 +77,7 @@ impl Drop for FakeStore {
             let _ = session.shutdown(std::net::Shutdown::Both);
         }
         drop(shared);
-        // Wakes the thread that accepts.
+        // Connect once, so that the thread that is blocked in `accept` wakes up and exits.
         let _ = UnixStream::connect(&self.path);
         let _ = std::fs::remove_file(&self.path);
     }

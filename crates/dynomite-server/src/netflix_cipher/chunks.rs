@@ -1,6 +1,8 @@
-//! AES for one payload. Netflix's engine encrypts each of its buffers as a chunk of its own:
-//! AES-128-CBC with PKCS #7 padding, and the key as initialisation vector. Nothing marks the end
-//! of a chunk, so a receiver expects every chunk but the last to be full.
+//! Encrypts and decrypts the payload of one message, as Netflix's Dynomite does.
+//!
+//! That engine encrypts each of its memory buffers separately, as one *chunk*. It uses AES-128-CBC
+//! with PKCS #7 padding, and the key as initialisation vector. Nothing marks the end of a chunk, so
+//! a receiver expects every chunk but the last to be full.
 
 use aes::Aes128;
 use aes::cipher::block_padding::{NoPadding, Pkcs7};
@@ -13,7 +15,8 @@ use super::uneven_chunks;
 
 pub(super) const BLOCK: usize = 16;
 
-/// The bytes of `mbuf_size` that Netflix's engine uses for its buffer header, on a 64-bit machine.
+/// The size of a buffer's header in Netflix's Dynomite, on a 64-bit machine. The header is part of
+/// `mbuf_size`, so it reduces the size of a chunk.
 const MBUF_HEADER: usize = 64;
 
 /// The cipher of one connection, for both directions.

@@ -7,11 +7,12 @@ use dynomite_protocol::resp::ReplyParser;
 
 use super::CipherError;
 
-/// Bytes of one payload: the largest reply, with the padding of the smallest chunks.
+/// The size limit for a message's payload. It is the largest reply, plus the AES padding that this
+/// reply needs with the smallest buffer size.
 pub(super) const MAX_PAYLOAD: usize = MAX_REPLY + MAX_REPLY / 16;
 
-/// Whether a message of this kind has a payload. The gossip of Netflix's engine announces a
-/// payload that it never sends.
+/// Whether a message of this kind has a payload. The header's length cannot be trusted for that,
+/// because the gossip messages of Netflix's Dynomite announce a payload that they never send.
 pub(super) fn has_payload(kind: Kind) -> bool {
     !matches!(kind, Kind::Numbers | Kind::Other(_))
 }
@@ -35,7 +36,7 @@ impl Frames {
     /// The next header, once it has arrived.
     pub(super) fn header(&mut self) -> Result<Option<RawHeader>, CipherError> {
         if self.buffer.is_empty() {
-            // An idle connection holds no buffer.
+            // Free the buffer, so that an idle connection holds no memory.
             self.buffer = BytesMut::new();
         }
         Ok(self.headers.parse_raw(&mut self.buffer)?)

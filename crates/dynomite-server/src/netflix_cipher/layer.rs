@@ -1,4 +1,5 @@
-//! One connection: encrypts the messages that the engine sends, and decrypts the peer's messages.
+//! Encrypts the messages that the engine sends on one peer connection, and decrypts the messages
+//! that it receives there.
 
 use std::sync::Arc;
 
@@ -10,16 +11,18 @@ use super::chunks::ChunkCipher;
 use super::frames::{Frames, has_payload};
 use super::shared_key::KeyFile;
 
-/// The `data` of a message without a tag.
+/// The value of a header's `data` field that carries no information. Our engine can put a *tag*
+/// with its own metadata into that field instead.
 const NO_TAG: &[u8] = b"d";
 
 enum Mode {
-    /// An accepted connection, until its first message shows whether it is encrypted.
+    /// A peer has opened the connection, and its first message has not arrived yet. That message
+    /// will show whether the connection is encrypted.
     Undecided {
         key: Arc<KeyFile>,
         mbuf_size: usize,
     },
-    /// Bytes pass through unparsed, so an unencrypted link has no overhead.
+    /// The connection is not encrypted. Its bytes pass through unparsed, which adds no overhead.
     Clear,
     Encrypted(Box<ChunkCipher>),
 }
@@ -27,7 +30,7 @@ enum Mode {
 #[derive(Default)]
 struct Direction {
     frames: Frames,
-    /// The header that waits for its payload.
+    /// A parsed header whose payload has not arrived yet.
     header: Option<RawHeader>,
 }
 
@@ -47,15 +50,16 @@ impl Direction {
 /// The encryption of one connection. After an error, the connection must be closed.
 pub(crate) struct CipherLayer {
     mode: Mode,
-    /// The RSA block with the connection's key, until it is sent with the first message.
+    /// The connection's AES key, encrypted with RSA. It is sent with the first message, and is
+    /// `None` afterwards.
     key_block: Option<Vec<u8>>,
-    /// We have connected, and the other side has sent nothing yet.
+    /// Whether we have opened this connection, and the other side has sent nothing yet.
     awaits_first_byte: bool,
     incoming: Direction,
     outgoing: Direction,
-    /// Bytes from the engine that it still counts as unsent.
+    /// The number of plaintext bytes that the engine still counts as unsent.
     unsent_clear: usize,
-    /// Bytes for the peer that have not yet been written to the socket.
+    /// The number of encrypted bytes that have not yet been written to the socket.
     unsent_encrypted: usize,
 }
 
@@ -121,8 +125,8 @@ impl CipherLayer {
     /// Decrypts the peer's bytes, which may be split anywhere. Returns the complete messages. Pass
     /// even an empty result to the engine, because it shows that the peer is alive.
     pub(crate) fn decrypt(&mut self, bytes: BytesMut) -> Result<BytesMut, CipherError> {
-        // A RESP status or error line is not a peer message. Pass it on unchanged, so that the
-        // engine can report a helpful error.
+        // Pass a RESP status or error line on unchanged, so that the engine can report a helpful
+        // error. Such a line is not a message of the peer protocol, and cannot be decrypted.
         let is_refusal = std::mem::take(&mut self.awaits_first_byte)
             && matches!(bytes.first(), Some(b'-' | b'+'));
         if is_refusal || matches!(self.mode, Mode::Clear) {
@@ -146,8 +150,8 @@ impl CipherLayer {
         Ok(out)
     }
 
-    /// Reads the first header of an accepted connection. Only this header may carry a key, so a
-    /// connection costs at most one RSA decryption.
+    /// Decides from the first header whether an incoming connection is encrypted. Only this header
+    /// may carry a key, so a connection costs at most one RSA decryption.
     fn decide(&mut self, out: &mut BytesMut) -> Result<(), CipherError> {
         let Mode::Undecided { key, mbuf_size } = &self.mode else {
             return Ok(());

@@ -1,5 +1,6 @@
-//! The encryption of Netflix's engine (`secure_server_option`), as a layer between the engine and a
-//! peer's connection. The engine reads and writes only plaintext messages.
+//! Implements the peer encryption of Netflix's Dynomite (`secure_server_option`), as a layer
+//! between the engine and a peer's connection. The engine itself reads and writes only plaintext
+//! messages.
 //!
 //! ```text
 //!   connects                                                       accepts
@@ -8,9 +9,12 @@
 //!      │◀─────────────────────────── flags 1, data: tag, AES(payload) │
 //! ```
 //!
-//! Netflix's engine ignores the bytes after the RSA block, so our first tag fits there. It would
-//! mistake a later tag of several bytes for a new key, but our engine sends such tags only to its
-//! own kind. Headers and tags are not encrypted. Nothing authenticates a peer or a message.
+//! A *tag* is metadata that our engine puts into the `data` field of a message's header. Netflix's
+//! engine ignores the bytes after the RSA block, so our first tag fits there. Netflix's engine
+//! would mistake a later tag of several bytes for a new key, so it matters that our engine sends
+//! such tags only to peers that also run our engine.
+//!
+//! Headers and tags are not encrypted. Nothing authenticates a peer or a message.
 //!
 //! | files, in reading order | contents |
 //! |---|---|
@@ -43,12 +47,12 @@ pub(crate) enum CipherError {
         "secure_server_option needs the RSA key that all nodes share, but pem_key_file '{path}' {why}"
     )]
     KeyFile { path: String, why: String },
-    /// One error for all causes, because knowing the cause would help an attacker to decrypt the
-    /// key.
+    /// The connection's key cannot be decrypted. All causes share this error, because knowing the
+    /// cause would help an attacker to decrypt the key.
     #[error("cannot decrypt the peer's key: give all nodes the same pem_key_file")]
     PeerKey,
-    /// One error for all causes, because knowing the cause would help an attacker to decrypt
-    /// messages.
+    /// A message cannot be decrypted. All causes share this error, because knowing the cause would
+    /// help an attacker to decrypt messages.
     #[error("cannot decrypt a message of the peer: give all nodes the same mbuf_size")]
     Payload,
     #[error("the peer announces an encrypted message of more than {0} bytes")]
@@ -68,7 +72,7 @@ pub(crate) struct NetflixCipher {
 }
 
 impl NetflixCipher {
-    /// `None` if nothing is encrypted.
+    /// Returns `None` if the configuration encrypts no connections.
     pub(crate) fn new(config: &Config) -> anyhow::Result<Option<Self>> {
         if config.secure_links == SecureLinks::None {
             return Ok(None);
@@ -81,12 +85,14 @@ impl NetflixCipher {
         Ok(Some(Self { config, key }))
     }
 
-    /// The layer for an incoming connection. The peer decides whether it is encrypted.
+    /// The encryption layer for an incoming connection. The peer decides whether the connection is
+    /// encrypted.
     pub(crate) fn accept(&self) -> CipherLayer {
         CipherLayer::accepting(Arc::clone(&self.key), self.config.mbuf_size)
     }
 
-    /// The layer for our connection to `peer`; `None` if that link stays unencrypted.
+    /// The encryption layer for our outgoing connection to `peer`. `None` if the configuration
+    /// leaves that connection unencrypted.
     pub(crate) fn connect(&self, peer: &Seed) -> Result<Option<CipherLayer>, CipherError> {
         let layer = || CipherLayer::connecting(&self.key, self.config.mbuf_size);
         self.config.encrypts_link_to(peer).then(layer).transpose()

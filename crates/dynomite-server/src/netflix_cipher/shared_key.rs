@@ -1,4 +1,5 @@
-//! The RSA key that all nodes share. It encrypts the key of each connection, with OAEP and SHA-1.
+//! Loads the RSA key that all nodes share. That key encrypts the AES key of each connection, with
+//! OAEP and SHA-1.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -19,10 +20,10 @@ const MAX_KEY_FILE: u64 = 64 * 1024;
 /// for one RSA decryption.
 const MAX_KEY_BITS: usize = 4096;
 
-/// The random key of one connection. AES uses only the first half.
+/// The random AES key of one connection. AES-128 uses only its first half.
 pub(super) type CipherKey = [u8; 32];
 
-/// The file `pem_key_file`, which is read when its key is first needed.
+/// The file with the shared RSA key (`pem_key_file`). It is read when the key is first needed.
 pub(super) struct KeyFile {
     path: String,
     key: OnceLock<SharedKey>,
@@ -44,7 +45,8 @@ impl KeyFile {
         }
     }
 
-    /// After a failure, the next call reads the file again.
+    /// Returns the RSA key, and reads the file on first use. After a failure, the next call reads
+    /// the file again.
     pub(super) fn load(&self) -> Result<&SharedKey, CipherError> {
         if let Some(key) = self.key.get() {
             return Ok(key);
@@ -82,7 +84,8 @@ impl SharedKey {
         })
     }
 
-    /// A new key for a connection, and the RSA block that carries the key to the peer.
+    /// Generates the AES key for a new connection. Also returns that key encrypted with RSA, to be
+    /// sent to the peer.
     pub(super) fn new_connection_key(&self) -> Result<(CipherKey, Vec<u8>), CipherError> {
         let key = CipherKey::try_generate();
         let key = key.map_err(|error| CipherError::NewKey(error.to_string()))?;
@@ -91,7 +94,8 @@ impl SharedKey {
         Ok((key, block))
     }
 
-    /// Takes the RSA block from the front of a header's `data`, and decrypts the block.
+    /// Removes the RSA-encrypted AES key from the front of a header's `data` field, and decrypts
+    /// it.
     pub(super) fn take_connection_key(&self, data: &mut Vec<u8>) -> Result<CipherKey, CipherError> {
         let block: Vec<u8> = data.drain(..self.0.size().min(data.len())).collect();
         let key = self.0.oaep_decrypt::<Sha1>(&block).ok();

@@ -16,7 +16,7 @@ use super::frames::MAX_PAYLOAD;
 use super::shared_key::SharedKey;
 use super::*;
 
-/// The smallest `mbuf_size`, so that small payloads have several chunks.
+/// The smallest allowed buffer size, so that even small payloads are encrypted in several chunks.
 const MBUF_SIZE: usize = 512;
 const FULL_CHUNK: usize = 448;
 const RSA_BLOCK: usize = 128;
@@ -81,7 +81,8 @@ fn pieces<'a>(bytes: &'a [u8], cuts: &[Index]) -> Vec<&'a [u8]> {
     ends.windows(2).map(|it| &bytes[it[0]..it[1]]).collect()
 }
 
-/// Encrypts as Netflix's engine does when its buffers end at these offsets, or are full.
+/// Encrypts as Netflix's Dynomite does, with a separate AES chunk for each buffer. A buffer ends at
+/// each offset in `ends`, and whenever it is full.
 fn encrypt_unevenly(clear: &[u8], ends: &[usize]) -> BytesMut {
     let (mut out, mut start) = (BytesMut::new(), 0);
     for &end in ends.iter().chain([&clear.len()]) {
@@ -91,8 +92,8 @@ fn encrypt_unevenly(clear: &[u8], ends: &[usize]) -> BytesMut {
     out
 }
 
-/// The expected values come from `openssl enc -aes-128-cbc -K $key -iv $key`, once for each chunk,
-/// with `key=000102030405060708090a0b0c0d0e0f`.
+/// Tests the encryption against OpenSSL. The expected values come from `openssl enc -aes-128-cbc -K
+/// $key -iv $key`, run once for each chunk, with `key=000102030405060708090a0b0c0d0e0f`.
 #[test]
 fn payloads_are_encrypted_as_openssl_does() {
     let encrypted = |clear: &[u8]| encrypt_unevenly(clear, &[]);
@@ -211,14 +212,16 @@ fn a_short_chunk_is_found_wherever_it_ends() {
 
 #[test]
 fn two_possible_ends_of_a_chunk_are_not_guessed() {
-    // Bytes 15 and 31 of the chunk both look like one byte of padding.
+    // Make the end of the first AES chunk ambiguous: bytes 15 and 31 both look like one byte of
+    // padding.
     let clear = array(&[[&[b'a'; 6][..], &[1], &[b'b'; 60]].concat()]);
     assert_eq!(clear[15], 1);
     let encrypted = encrypt_unevenly(&clear, &[31]);
     assert_eq!(counting_cipher().decrypt(&encrypted), None);
 }
 
-/// Strings that imitate padding, RESP and headers, and strings that end near the end of a chunk.
+/// Generates strings that could confuse the decryption. Some imitate AES padding, RESP or message
+/// headers, and others end near the end of an encrypted chunk.
 fn string() -> impl Strategy<Value = Vec<u8>> {
     let imitation = prop::sample::select(vec![
         &[1][..],
@@ -261,7 +264,8 @@ fn cuts() -> impl Strategy<Value = Vec<Index>> {
     prop::collection::vec(any::<Index>(), 0..200)
 }
 
-/// Sends `clear` from one layer to the other. Checks the counts that the engine would get.
+/// Sends the plaintext `clear` from one encryption layer to the other. Checks the counts of sent
+/// bytes that the engine would get.
 fn carry(from: &mut CipherLayer, to: &mut CipherLayer, clear: &[u8], cuts: &[Index]) -> Vec<u8> {
     let (mut wire, mut arrived, mut reported) = (Vec::new(), Vec::new(), 0);
     for piece in pieces(clear, cuts) {
@@ -294,8 +298,8 @@ proptest! {
         prop_assert_eq!(carry(&mut far, &mut near, &answers, &cuts), answers);
     }
 
-    /// Netflix's engine does not split a length line or a key between buffers, so a chunk can end
-    /// early before either.
+    /// Tests payloads whose encrypted chunks end early. Netflix's Dynomite ends a chunk early to
+    /// avoid splitting a RESP length line or a key between two buffers.
     #[test]
     fn short_chunks_between_any_strings_are_decrypted(
         strings in prop::collection::vec((prop::collection::vec(any::<u8>(), 1..600), 0..3), 1..8))
@@ -311,8 +315,9 @@ proptest! {
         prop_assert_eq!(found.as_deref(), Some(&clear[..]));
     }
 
-    /// Corruption inside a string goes unnoticed. But the engine must never get broken RESP, in
-    /// which a later message would become a part of a value.
+    /// Tests that a corrupted payload is either rejected or decrypted to exactly one RESP message.
+    /// Corruption inside a string may go unnoticed. But the engine must never get broken RESP, in
+    /// which a later message would become part of a value.
     #[test]
     fn a_damaged_payload_is_refused_or_is_one_message(
         strings in prop::collection::vec(string(), 0..4), at: Index, bits in 1..=255_u8, cut: bool)

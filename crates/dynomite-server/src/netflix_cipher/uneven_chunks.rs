@@ -1,18 +1,20 @@
-//! Decrypts a payload that has short chunks before its end.
+//! Decrypts a payload whose AES chunks are not all full. Netflix's Dynomite encrypts each of its
+//! memory buffers as a separate *chunk*, and usually fills every buffer but the last.
 //!
-//! Netflix's engine sends such payloads in two cases. It moves a length line or a key to the next
-//! buffer if it would cross the end of a buffer. And when it forwards a peer's answer, it removes
-//! the header from the first buffer, which leaves that buffer short.
+//! A chunk is short in two cases. If a RESP length line or a key would cross the end of a buffer,
+//! that engine moves it to the next buffer. And when it forwards a peer's answer, it removes the
+//! header from the first buffer.
 //!
-//! Only padding shows the end of a short chunk, and a string may hold bytes that look like padding.
-//! So the RESP structure resolves the ambiguity. Padding in a line always ends a chunk. Padding in
-//! a string ends a chunk if that is the only way for the string to have its announced length.
+//! Only padding shows the end of a short chunk, but a bulk string may hold bytes that look like
+//! padding. The RESP structure resolves that ambiguity. Outside a bulk string, padding always ends
+//! a chunk. Inside a bulk string, padding ends a chunk only if the string cannot otherwise have its
+//! announced length.
 
 use bytes::{BufMut as _, BytesMut};
 
 use super::chunks::{BLOCK, ChunkCipher};
 
-/// The plaintext; `None` if no division into chunks fits, or if several do.
+/// Returns the plaintext. `None` unless exactly one division into chunks gives valid RESP.
 pub(super) fn decrypt(cipher: &ChunkCipher, encrypted: &[u8]) -> Option<BytesMut> {
     let (blocks, []) = encrypted.as_chunks() else {
         return None;
@@ -41,14 +43,14 @@ fn string_length(line: &[u8]) -> Option<usize> {
     str::from_utf8(digits).ok()?.parse().ok()
 }
 
-/// A position in the payload. To look ahead, copy the reader.
+/// A cursor in the encrypted payload. To look ahead, copy the reader.
 #[derive(Clone, Copy)]
 struct Reader<'a> {
     cipher: &'a ChunkCipher,
     blocks: &'a [[u8; BLOCK]],
     /// The offset of the next byte.
     at: usize,
-    /// The offset of the current chunk.
+    /// The offset at which the current chunk (a separately encrypted buffer) starts.
     chunk: usize,
 }
 
@@ -61,7 +63,8 @@ impl Reader<'_> {
         self.cipher.decrypt_block(previous, block)
     }
 
-    /// The offset of the padding in the current block, if the block can be the last of a chunk.
+    /// The offset at which PKCS #7 padding starts in the current AES block. `None` if the block
+    /// does not end in valid padding, and so cannot be the last block of a chunk.
     fn padding(&self) -> Option<usize> {
         let block = self.block()?;
         let count = block[BLOCK - 1];
@@ -70,7 +73,7 @@ impl Reader<'_> {
         is_padding.then_some(self.at / BLOCK * BLOCK + start)
     }
 
-    /// Goes to the next chunk if padding begins here.
+    /// If padding begins at the cursor, skips it and starts the next chunk. Returns whether it did.
     fn skip_padding(&mut self) -> bool {
         let is_padding = self.padding() == Some(self.at);
         if is_padding {
@@ -80,8 +83,8 @@ impl Reader<'_> {
         is_padding
     }
 
-    /// Skips to the next byte of a line. There may be several paddings in a row, because an empty
-    /// buffer is encrypted as a chunk too.
+    /// Skips all padding at the cursor. Several chunks in a row may hold only padding, because an
+    /// empty buffer is encrypted as a chunk too.
     fn skip_all_padding(&mut self) {
         while self.skip_padding() {}
     }
@@ -98,13 +101,13 @@ impl Reader<'_> {
         Some(byte)
     }
 
-    /// Bytes until the current chunk is full.
+    /// How many more bytes fit into the current chunk (a separately encrypted buffer).
     fn room(&self) -> Option<usize> {
         (self.chunk + self.cipher.full).checked_sub(self.at)
     }
 
-    /// Advances over `count` bytes of a string, assuming full chunks. Copies the bytes to `clear`
-    /// if it is given.
+    /// Advances over `count` bytes of a bulk string, assuming that every chunk on the way is full.
+    /// Copies the bytes to `clear` if it is given.
     fn pass(&mut self, mut count: usize, mut clear: Option<&mut BytesMut>) -> Option<()> {
         loop {
             let here = count.min(self.room()?);
@@ -124,7 +127,8 @@ impl Reader<'_> {
         }
     }
 
-    /// Whether a string ends after `count` bytes, assuming full chunks.
+    /// Whether a bulk string ends properly after `count` bytes, assuming that every chunk on the
+    /// way is full.
     fn ends_string_after(mut self, count: usize) -> bool {
         self.pass(count, None).is_some()
             && self.line_byte() == Some(b'\r')
@@ -132,7 +136,8 @@ impl Reader<'_> {
             && (self.is_at_end() || self.line_byte().is_some_and(|it| b"$*+-:".contains(&it)))
     }
 
-    /// Copies a string and its line end. Only the string's first chunk may be short.
+    /// Copies a bulk string of `length` bytes and its line end to `clear`. Only the chunk in which
+    /// the string starts may end early.
     fn string(&mut self, mut length: usize, clear: &mut BytesMut) -> Option<()> {
         if !self.ends_string_after(length) {
             let before = self.bytes_before_short_end(length)?;
@@ -145,7 +150,8 @@ impl Reader<'_> {
         Some(())
     }
 
-    /// How many bytes of a string are in the current chunk, if exactly one padding fits.
+    /// For a bulk string whose first chunk ends early, how many of its bytes are in that chunk.
+    /// `None` unless exactly one end of the chunk gives the string its announced `length`.
     fn bytes_before_short_end(self, length: usize) -> Option<usize> {
         let reach = length.min(self.room()?);
         let blocks = self.at / BLOCK..=(self.at + reach) / BLOCK;

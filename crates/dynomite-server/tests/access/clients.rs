@@ -1,4 +1,4 @@
-//! TLS on the port for clients.
+//! Tests TLS on the engine's port for clients.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -123,7 +123,7 @@ fn the_log_says_why_a_certificate_is_refused_and_how_to_make_another() {
         ),
         (Some(of_server), "lacks the extendedKeyUsage"),
         (Some(of_ca), "is the certificate of a CA"),
-        // OpenSSL sends no certificate if its key is P-521.
+        // Simulate a client with a P-521 key, for which OpenSSL sends no certificate.
         (None, "such as P-521"),
     ] {
         let member = Member::alone(Some(&file));
@@ -145,7 +145,8 @@ fn large_values_reach_a_slow_reader_whole_while_others_are_served() {
     let value = numbers.join(",");
     let (mut slow, mut other) = (caller(), caller());
     slow.expect(&format!("SET large {value}"), "+OK");
-    // More data than the kernel's socket buffers hold.
+    // Request more data than the kernel's socket buffers hold, so that the engine must queue some
+    // answers.
     let count = 8;
     slow.write("GET large\r\n".repeat(count)).unwrap();
     slow.write("QUIT\r\n").unwrap();
@@ -177,7 +178,8 @@ fn stalled_handshakes_delay_nobody_and_are_ended() {
     let mut served = Connection::tls(member.clients, &ca, None);
     served.expect("PING", "+PONG");
     let connected = member.metric("clients ");
-    // On a busy machine, the first handshakes may have timed out by now.
+    // Accept fewer connections if the test is late, because on a busy machine the first handshakes
+    // may have timed out by now.
     let is_late = start.elapsed() >= Duration::from_secs(9);
     assert!(connected == Some(522) || is_late, "{connected:?}");
     for stream in &mut stalled {

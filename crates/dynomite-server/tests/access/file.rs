@@ -1,4 +1,5 @@
-//! Reading the file: at the start, with `-t`, and when it changes.
+//! Tests how the engine reads `access.json` (users and TLS keys): at its start, with the flag `-t`,
+//! and when the file changes.
 
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -17,7 +18,8 @@ fn with_password(password: &str) -> AccessFile {
     }
 }
 
-/// Files with one mistake each, and the text that the error must contain.
+/// Invalid contents for `access.json`, each with one mistake, and the text that the resulting error
+/// must contain.
 fn invalid_files() -> Vec<(String, &'static str)> {
     let ca = Authority::new("ca");
     let good = ca.issue("ring").for_clients(false);

@@ -1,4 +1,4 @@
-//! An engine with a store, a seeds provider and an access file of its own.
+//! Starts a single test node: an engine with its own store, list of peers and `access.json`.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -21,8 +21,8 @@ impl Member {
         Self::start("r1", file, "", false)
     }
 
-    /// A node that has no peers until [`Self::meet`] is called. Its writes need a quorum, which
-    /// with two racks is both.
+    /// Starts a node that has no peers until [`Self::meet`] is called. Its writes need a quorum, so
+    /// in a ring of two racks they need both racks.
     pub fn in_rack(rack: &str, file: Option<&AccessFile>, extra: &str) -> Self {
         let quorum = "  read_consistency: DC_QUORUM\n  write_consistency: DC_QUORUM\n";
         Self::start(rack, file, &format!("{quorum}{extra}"), true)
@@ -55,7 +55,7 @@ impl Member {
         self.provider().set(&format!("{address}:r2:dc1:{TOKEN}"));
     }
 
-    /// Writes an access file with a new id, and waits until the engine has loaded it.
+    /// Writes `access.json` with a new id, and waits until the engine has loaded it.
     pub fn put(&self, file: &AccessFile) {
         static PUT: AtomicU32 = AtomicU32::new(0);
         let id = format!("version-{}", PUT.fetch_add(1, Ordering::Relaxed));

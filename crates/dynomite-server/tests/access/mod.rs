@@ -1,4 +1,4 @@
-//! The access file, and TLS for clients and peers.
+//! Tests `access.json`, the file with the users and TLS keys, and TLS for clients and peers.
 
 mod member;
 

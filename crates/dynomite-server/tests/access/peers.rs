@@ -1,4 +1,4 @@
-//! TLS between engines.
+//! Tests TLS between engines.
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -12,10 +12,11 @@ use dynomite_rig::{
 
 use super::member::Member;
 
-/// A size in bytes that only test payloads exceed. The engines' probes and greetings are shorter.
+/// A size in bytes that only the tests' own payloads exceed. The messages that engines exchange on
+/// their own are shorter.
 const LONG: usize = 2000;
 
-/// A write as a peer sends it.
+/// A `SET` request in the peer protocol, as another engine would send it.
 const WRITE: &str = "   $2014$ 1 3 0 1 0 *1 d *27\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n";
 
 fn peering(peers: PeerTls) -> AccessFile {
@@ -204,7 +205,7 @@ fn clear_links_end_in_both_directions_when_tls_becomes_required() {
 #[test]
 fn clear_links_get_time_to_move_when_tls_becomes_required() {
     let ca = Authority::new("ca");
-    // These engines do not try TLS before it is required.
+    // With `netflix_peers`, the engines do not try TLS until it is required.
     let extra = "  netflix_peers: true\n";
     let pair = ["r1", "r2"].map(|rack| Member::in_rack(rack, Some(&of(&ca, false)), extra));
     let [a, b] = &pair;
@@ -227,7 +228,8 @@ fn clear_links_get_time_to_move_when_tls_becomes_required() {
 fn a_relay_sees_no_data_and_a_flipped_bit_changes_none() {
     let ca = Authority::new("ca");
     let long = "x".repeat(2 * LONG);
-    // The run without TLS is the control: it shows that the relay can see and change data.
+    // Also run without TLS, as a control. That shows that the test's proxy can see and change
+    // plaintext data.
     for file in [None, Some(of(&ca, true))] {
         let is_clear = file.is_none();
         let [a, b] = ["r1", "r2"].map(|rack| Member::in_rack(rack, file.as_ref(), ""));
@@ -271,7 +273,8 @@ fn only_an_answer_without_tls_leads_to_a_clear_link() {
     let peer = TcpListener::bind(Addresses::unused().peers).unwrap();
     member.meet_at(peer.local_addr().unwrap());
     let next = || peer.accept().unwrap().0;
-    // The peer dies before its answer, and during the handshake.
+    // Simulate a peer that dies before it answers whether it speaks TLS, and then a peer that dies
+    // during the handshake.
     for answer in ["", "Y"] {
         let mut stream = next();
         assert!(first_bytes(&mut stream).starts_with("TLS?"));
@@ -279,7 +282,8 @@ fn only_an_answer_without_tls_leads_to_a_clear_link() {
     }
     let mut stream = next();
     assert!(first_bytes(&mut stream).starts_with("TLS?"));
-    // The engine asks again if the answer comes late.
+    // Answer like a peer without TLS. Repeat that if needed, because the engine asks again if the
+    // answer comes late.
     eventually("the engine connects in clear", || {
         let _ = stream.write_all(b"   $2014$ 1 5 0 1 0 *1 d *7\r\n+PONG\r\n");
         let _answered = std::mem::replace(&mut stream, next());
@@ -296,7 +300,8 @@ fn a_ring_with_netflixs_engines_is_not_asked_for_tls() {
     assert!(first_bytes(&mut peer.accept().unwrap().0).starts_with("   $2014$"));
 }
 
-/// Only an engine with a peer and a certificate has every metric and every label.
+/// Tests that the manual lists the engine's metrics. It uses an engine with a peer and a
+/// certificate, because only such an engine has every metric and every label.
 #[test]
 fn engine_metrics_are_documented() {
     let file = of(&Authority::new("ca"), true);

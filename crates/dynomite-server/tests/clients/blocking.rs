@@ -1,6 +1,7 @@
-//! Blocked clients at several nodes. Their timeout is shorter than the engine's periodic retry. So
-//! they are served in time only if they are woken by their *keeper*, the replica that holds the
-//! wait queue for their key.
+//! Tests that blocked clients (`BLPOP` and the like) are woken promptly at any node.
+//!
+//! The engine also retries a blocked command periodically, but the clients here time out before
+//! that. So they are served only if the replica that holds their key's wait queue wakes them.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -11,8 +12,8 @@ use rustix::process::Signal;
 
 use crate::clients::grid::{BOTH_KINDS, Grid};
 
-/// The limit for a wake-up. A client that waits longer may have been served by the engine's
-/// periodic retry instead.
+/// How quickly a blocked client must be woken. A client that waits longer may have been served by
+/// the engine's periodic retry instead.
 pub const WAKE_UP_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// How often the stores have executed a command.
@@ -27,8 +28,9 @@ pub fn calls_at(ring: &Ring, node: usize, command: &str) -> usize {
     count.unwrap_or(0)
 }
 
-/// Sends a blocking command, and returns once the client is in the key's wait queue. That shows
-/// when a store has executed `question`, with which the engine checks the key.
+/// Sends a blocking command, and returns once the client is in the key's wait queue. To detect
+/// that, it waits until a store has executed `question`, the command with which the engine checks
+/// the key.
 pub fn blocked(grid: &Grid, node: usize, request: &str, question: &str) -> Connection {
     let before = calls(grid, question);
     let mut client = grid.client(node);
@@ -129,7 +131,9 @@ fn every_reader_gets_an_entry_and_each_consumer_of_a_group_gets_another() {
     }
 }
 
-/// A client tries once more at its timeout, so only a fast answer shows that it was woken.
+/// Tests that blocked stream consumers are woken by changes that the store does not report. The
+/// answer must come quickly, because a client that is not woken also gets it from a last retry at
+/// its timeout.
 #[test]
 fn changes_that_a_store_does_not_report_wake_consumers_too() {
     let Some(program) = stores::release("8.8") else {
@@ -155,7 +159,8 @@ fn changes_that_a_store_does_not_report_wake_consumers_too() {
             let attempts = calls(&grid, "xreadgroup");
             let request = format!("XREADGROUP GROUP g c BLOCK 0 {claim}STREAMS x >");
             let mut consumer = blocked(&grid, 1, &request, "exists");
-            // After joining a stream's wait queue, a client tries once more. Wait for that attempt.
+            // Wait for the second `XREADGROUP`, because the engine retries the command once after
+            // the client has joined the stream's wait queue.
             eventually("the consumer waits", || {
                 calls(&grid, "xreadgroup") >= attempts + 2
             });

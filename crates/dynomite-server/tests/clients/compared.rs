@@ -1,11 +1,11 @@
-//! Sends the same requests through a ring and to a standalone store. The answers and their types
-//! must be equal.
+//! Tests that a ring and a standalone store give the same answers, with the same RESP types, to the
+//! same requests.
 
 use dynomite_rig::stores;
 
 use crate::clients::grid::{BOTH_KINDS, Grid};
 
-/// Each line is a pipeline. `@` is a placeholder for a key prefix.
+/// Test cases for transactions. Each line is a pipeline, and `@` is a placeholder for a key prefix.
 const TRANSACTIONS: &[&str] = &[
     "SET @a 1; MULTI; SET @a 2; DISCARD; GET @a",
     "MULTI; INCRBY @paid 1; EXEC; MULTI; INCRBY @paid 1; EXEC; MULTI; INCRBY @paid 1; EXEC",
@@ -76,7 +76,7 @@ fn a_ring_answers_as_its_store_does() {
     {
         let grid = Grid::start(program, shape);
         let (_store, mut bare) = grid.bare_store(program, "bare");
-        // Both protocols, at the node that executes the requests and at another node.
+        // Test RESP2 and RESP3, both at the node that executes the requests and at another node.
         for (round, (node, protocol)) in [(0, 2), (1, 2), (0, 3), (1, 3)].iter().enumerate() {
             let mut client = grid.client(*node);
             for client in [&mut client, &mut bare] {
@@ -92,7 +92,8 @@ fn a_ring_answers_as_its_store_does() {
                     lacks if lacks.contains("unknown command") => {
                         client.expect_error(&request, "unknown command");
                     }
-                    // Only Valkey 8.0 before 8.0.2 refuses to unsubscribe without a subscription.
+                    // Skip this case, because Valkey 8.0 before 8.0.2 is the only store that
+                    // refuses to unsubscribe without a subscription.
                     odd if odd.starts_with("-NOSUB") => {}
                     answer => client.expect(&request, &answer),
                 }

@@ -1,4 +1,4 @@
-//! The requests that clients send when they connect.
+//! Tests the requests that client libraries send when they connect.
 
 use dynomite_rig::{stores, strings};
 

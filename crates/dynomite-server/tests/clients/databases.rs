@@ -1,10 +1,11 @@
-//! Behaviour of databases 1 to 15 that a comparison with a standalone store cannot check.
+//! Tests the behaviour of databases 1 to 15 that a comparison with a standalone store cannot check.
 
 use dynomite_rig::{Connection, Ring, Shape, eventually, stores};
 
 use crate::engine;
 
-/// Chosen so that the first group, which holds databases 1 to 15, does not have the lowest token.
+/// The ring's tokens. The first token holds databases 1 to 15, and is deliberately not the lowest
+/// token.
 const TOKENS: &[u32] = &[u32::MAX / 2, 1000];
 
 fn client_in(ring: &Ring, node: usize, database: u8) -> Connection {
@@ -35,7 +36,8 @@ fn further_databases_lie_whole_on_the_first_group() {
     client.expect_error("SET a lost", "spec.consistency.order");
 }
 
-/// In database 0, the second group owns the key `e`.
+/// Checks that keys with the same name in different databases are independent. In database 0, the
+/// key `e` belongs to the second token.
 fn keys_stay_apart(ring: &Ring) {
     for database in 0..3 {
         let mut client = client_in(ring, 1, database);
@@ -102,7 +104,8 @@ fn clients_of_several_databases_share_the_store(ring: &Ring) {
     for client in &mut clients {
         (1..=100).for_each(|count| assert_eq!(client.answer(), format!(":{count}")));
     }
-    // The engine groups requests by database, which must not reorder the requests of one client.
+    // Check that one client's requests keep their order, although the engine batches requests by
+    // database.
     clients[3].expect(
         "SET m 1; MOVE m 2; SELECT 2; INCR m; MOVE m 1; SELECT 1; INCR m",
         "+OK; :1; +OK; :2; :1; +OK; :3",

@@ -1,5 +1,5 @@
-//! A read in any rack must count as an access at the leader, because the leader's store decides
-//! what to evict.
+//! Tests that a read in any rack counts as an access to the key in the leader's store, which
+//! decides what to evict.
 
 use dynomite_rig::eventually;
 

@@ -1,4 +1,4 @@
-//! `FLUSHDB` and `FLUSHALL` empty every store of a ring, or no store.
+//! Tests that `FLUSHDB` and `FLUSHALL` empty either every store of a ring, or no store.
 
 use dynomite_rig::{eventually, stores};
 

@@ -1,4 +1,4 @@
-//! Functions, and commands that only the store knows.
+//! Tests Redis functions, and commands that the store knows but the engine does not.
 
 use std::path::Path;
 
@@ -6,12 +6,12 @@ use dynomite_rig::{Connection, Store, eventually, stores};
 
 use crate::clients::grid::Grid;
 
-/// Long enough for a store to compress it in a dump.
+/// A function library. It is long enough for a store to compress it in a dump.
 const LIBRARY: &str = "#!lua~name=lib\nlocal~function~run(keys,args)~return~redis.call(unpack(args))~end\n\
     redis.register_function('run',run)\nredis.register_function('walk',run)\n\
     redis.register_function{function_name='look',callback=run,flags={'no-writes'}}";
 
-/// A bare store, if the program has functions.
+/// Starts a standalone store, and connects to it. `None` if that store does not support functions.
 fn bare_with_functions(grid: &Grid, program: &Path) -> Option<(Store, Connection)> {
     let (store, mut bare) = grid.bare_store(program, "bare");
     (bare.ask_text("FUNCTION LIST") == "*[]").then_some((store, bare))
@@ -70,7 +70,8 @@ fn functions_outlive_their_leader() {
         let leader = grid.leader();
         let mut client = grid.client(leader + 1);
         client.expect(&format!("FUNCTION LOAD {LIBRARY}"), "\"lib\"");
-        // The store lists a connection whose watched key has changed with the flag `d`.
+        // Find the store connection that holds the `WATCH` by its flag `d`, which `CLIENT LIST`
+        // shows once a watched key has changed.
         client.expect("WATCH n; FCALL run 1 n INCR n", "+OK; :1");
         let watching = || grid.store(leader).ask(&["CLIENT", "LIST"]).text();
         assert!(watching().contains(" flags=d"));

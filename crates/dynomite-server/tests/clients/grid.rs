@@ -1,5 +1,5 @@
-//! A test ring of several racks with several nodes each. It has hash tags, and one order if it has
-//! several racks.
+//! Starts a test ring with a given number of racks and nodes per rack. Hash tags are enabled. If
+//! the ring has several racks, it uses leader-based replication.
 
 use std::ops::{Deref, DerefMut};
 use std::path::Path;
@@ -13,8 +13,8 @@ use dynomite_rig::{
 
 use crate::{FLUSH, engine};
 
-/// Pairs of racks and nodes per rack: a ring with a single replica per token, and a ring with a
-/// leader and followers.
+/// The two ring sizes that most tests use, as `(racks, nodes per rack)`. The first ring has two
+/// tokens without replicas. The second ring has one token with a leader and followers.
 pub const BOTH_KINDS: [(usize, usize); 2] = [(1, 2), (3, 1)];
 
 pub struct Grid {
@@ -23,7 +23,7 @@ pub struct Grid {
 }
 
 impl Grid {
-    /// Rings of these shapes with the first store, one after the other.
+    /// Starts a ring of each size in `shapes`, one after the other, with the default store.
     pub fn each(shapes: &[(usize, usize)]) -> impl Iterator<Item = Self> {
         let program = stores::first();
         let start = move |shape: &(usize, usize)| Some(Self::start(program.as_ref()?, *shape));
@@ -73,7 +73,8 @@ impl Grid {
         });
     }
 
-    /// The node that leads a ring with one token, whether or not all others follow it.
+    /// Waits until a node of a ring with one token is the leader, and returns that node. The other
+    /// nodes need not follow it yet.
     pub fn leader(&self) -> usize {
         let mut found = None;
         eventually("a node leads", || {
@@ -85,15 +86,15 @@ impl Grid {
         found.unwrap()
     }
 
-    /// A hash tag, in braces, for each node of a rack.
+    /// For each node of a rack, a hash tag (with its braces) whose keys belong to that node.
     pub fn tags(&self) -> Vec<String> {
         let mut client = self.client(0);
         let mut tag_of = |node: usize| {
             let mut tags = (0..200).map(|number| format!("{{t{number}}}"));
             let found = tags.find(|tag| {
                 client.expect(&format!("SET {tag} 1"), "+OK");
-                // `DBSIZE` reads the stores of this rack directly, so it waits until they have the
-                // write.
+                // Send `DBSIZE` to wait until this rack's stores have the write. That works because
+                // `DBSIZE` reads those stores directly.
                 client.ask(&["DBSIZE"]);
                 let is_there =
                     self.per_rack == 1 || self.store(node).ask(&["GET", tag]).text() == "1";

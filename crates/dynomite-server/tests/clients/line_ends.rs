@@ -1,11 +1,12 @@
-//! A store echoes some arguments in its errors, including their line ends. The text after the line
-//! end must not become the reply to another request.
+//! Tests arguments that contain line ends. A store echoes some arguments in its errors, including
+//! their line ends. The text after such a line end must not become the reply to another request.
 
 use dynomite_rig::{Connection, stores};
 
 use crate::clients::grid::{BOTH_KINDS, Grid};
 
-/// After its line end, each text looks like an answer, the start of an answer, or no RESP at all.
+/// Arguments that contain a line end. The text after the line end looks like a complete RESP reply,
+/// like the start of a reply, or not like RESP at all.
 const TEXTS: &[&str] = &[
     "a\r\n+WRONG",
     "a\r\n$900\r\n",
@@ -44,7 +45,8 @@ fn check_requests(client: &mut Connection, key: &str, text: &str) {
     for start in ["MULTI".to_owned(), format!("WATCH {key}; MULTI")] {
         let request = format!("{start}; {script}; GET {key}; EXEC");
         let answer = between_reads(client, key, &request);
-        // Some stores remove the line ends themselves.
+        // Accept either the store's own error or the engine's replacement for it, because some
+        // stores remove the line ends themselves.
         let is_whole = answer.starts_with("*[-") && answer.ends_with(" \"right\"]");
         let is_replaced = answer.starts_with("-ERR Dynomite: The request was executed");
         assert!(is_whole || is_replaced, "{request:?}: {answer:?}");
@@ -60,7 +62,8 @@ fn an_error_with_line_ends_shifts_no_answer() {
     for program in stores::each() {
         for shape in BOTH_KINDS {
             let grid = Grid::start(&program, shape);
-            // A store without functions refuses the library, and then each `FCALL`.
+            // Ignore the answer, because a store without functions refuses the library. It then
+            // refuses each `FCALL` too.
             grid.client(0).ask_text(&format!("FUNCTION LOAD {LIBRARY}"));
             for key in grid.tags() {
                 grid.client(0).expect(&format!("SET {key} right"), "+OK");

@@ -1,7 +1,7 @@
-//! Sends the requests of applications through the binary to real stores, and compares the results
-//! with a standalone store.
+//! Tests a ring of real engines and stores with the requests of applications, and compares the
+//! results with a standalone store.
 //!
-//! The comparisons run with every store. The other tests use only the first store.
+//! The comparisons run with every store. The other tests use only the default store.
 
 pub(crate) mod grid;
 

@@ -1,5 +1,5 @@
-//! The requests with which `RedisShake` copies a server into a ring, as in `docs/guides/migrate.md`.
-//! The tool sends them in one pipeline, and stops at the first error.
+//! Tests the requests with which `RedisShake` copies a server into a ring, as in
+//! `docs/guides/migrate.md`. The tool sends them in one pipeline, and stops at the first error.
 
 use dynomite_rig::stores;
 
@@ -14,7 +14,8 @@ const COPY: &str = "ping; info replication; script load return~1; \
     xclaim @stream g c 0 1-1 TIME 1700000000000 RETRYCOUNT 1 JUSTID FORCE; \
     xadd @empty MAXLEN 0 0-1 x y; xsetid @empty 5-1";
 
-/// Later writes have the form in which a server sends them to replicas, without `MULTI` and `EXEC`.
+/// The live writes that the tool forwards after the initial copy. They have the form in which a
+/// server sends them to its replicas, but without `MULTI` and `EXEC`.
 const LIVE: &str = "INCR @text; SET @new v PXAT 4102444800000; PEXPIREAT @hash 4102444800000; \
     SET @new 1.5 KEEPTTL; LPOP @list; SREM @set a; RENAME @new @renamed; DEL @gone; PUBLISH c m; \
     XADD @stream MAXLEN = 2 2-1 f v; XGROUP CREATECONSUMER @stream g d; \
@@ -46,7 +47,8 @@ fn a_ring_takes_the_requests_of_redis_shake_like_a_single_store() {
             client.expect(&reads, &single.ask_text(&reads));
         }
 
-        // The guide says that these requests stop the tool.
+        // Check that a request with keys on two nodes fails. The migration guide says that such a
+        // request stops the tool.
         if let [one, other] = &tags[..] {
             client.expect_error(&format!("RENAME {one}text {other}text"), "CROSSSLOT");
         }

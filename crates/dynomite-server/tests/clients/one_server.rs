@@ -1,4 +1,5 @@
-//! A ring behaves like one server: a client cannot tell which node it is connected to.
+//! Tests that a ring behaves like one server, so that a client cannot tell which node it is
+//! connected to.
 
 use dynomite_rig::{Connection, Reply, Ring, Shape, eventually, stores, strings};
 
@@ -111,7 +112,8 @@ fn a_client_is_unblocked_from_any_node() {
     }
 }
 
-/// The requests of Redisson's cache and of undici-cache-redis.
+/// Tests client-side caching with `REDIRECT` to a client of another node. The requests are those of
+/// Redisson's cache and of undici-cache-redis.
 #[test]
 fn invalidations_reach_a_client_of_another_node_until_it_is_gone() {
     for grid in Grid::each(&[(2, 2)]) {
@@ -131,7 +133,8 @@ fn invalidations_reach_a_client_of_another_node_until_it_is_gone() {
             let message = listener.answer();
             assert!(message.ends_with("invalidate\" *[\"page\"]]"), "{message}");
 
-            // A late write of the last round may cause a second message.
+            // Discard all further messages, because a late write from the previous iteration may
+            // cause a second invalidation.
             listener.socket().shutdown(Shutdown::Write).unwrap();
             while listener.answer() != "closed" {}
             let broken = format!(">[\"tracking-redir-broken\" :{number}]");
@@ -160,8 +163,9 @@ fn a_cache_learns_of_its_own_write_with_the_answer() {
         {
             let key = format!("k{round}");
             cache.expect(&format!("GET {key}"), "_");
-            // The engine answers `ECHO` itself, without delay. So the invalidation can precede that
-            // answer only if it was sent with the write's answer.
+            // Check that the invalidation is sent together with the write's answer. Otherwise it
+            // would arrive after the answer to `ECHO`, which the engine generates itself without
+            // delay.
             let answers = cache.ask_text(&format!("{}; ECHO next", write.replace("KEY", &key)));
             assert!(
                 answers.ends_with(&format!(">[\"invalidate\" *[\"{key}\"]]")),

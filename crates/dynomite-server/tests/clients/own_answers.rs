@@ -1,7 +1,8 @@
-//! Compares every answer and refusal that the engine generates itself with that of a standalone
-//! store.
+//! Tests the answers and errors that the engine generates itself, by comparing them with those of a
+//! standalone store.
 //!
-//! The requests come from the store's own list of commands. [`INTENDED`] has all differences.
+//! The requests come from the store's own list of commands. [`INTENDED`] lists all allowed
+//! differences.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -14,18 +15,20 @@ use crate::clients::grid::Grid;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Difference {
-    /// Only the ring refuses the request. If the refusal includes advice, the request is not sent
-    /// to the standalone store, because it could stop or change that store.
+    /// Only the ring refuses the request. If the ring's error is its own (`ERR Dynomite: ...`), the
+    /// test does not send the request to the standalone store, because it could stop or change that
+    /// store.
     Refused,
-    /// Both answer, but with different content.
+    /// The ring and the standalone store both answer, but with different content.
     Figures,
-    /// The ring answers, and some stores refuse.
+    /// The ring answers the request, although some stores refuse it.
     Served,
-    /// Both refuse, but with different error texts.
+    /// The ring and the standalone store both refuse the request, but with different error texts.
     Worded,
 }
 
-/// Prefixes of requests, how their answers differ, and why.
+/// The intended differences from a standalone store. Each has the prefixes of the affected
+/// requests, how the answers differ, and why.
 #[rustfmt::skip]
 const INTENDED: &[(&str, Difference, &str)] = &[
     ("bgrewriteaof, bgsave, save, shutdown, debug, pfdebug, pfselftest, memory purge, client pause, \
@@ -60,7 +63,7 @@ const INTENDED: &[(&str, Difference, &str)] = &[
         "The stores differ among themselves, and a ring has the words of Redis 8."),
 ];
 
-/// Requests that cannot be derived from the store's list of commands.
+/// Further requests to test, which cannot be derived from the store's list of commands.
 #[rustfmt::skip]
 const FURTHER: &[&str] = &[
     "nosuch", "nosuch a b c d e f g", "sentinel get-master-addr-by-name x", "cluster slots", "hello 2 setname",
@@ -75,9 +78,9 @@ const FURTHER: &[&str] = &[
     "multi; watch k; exec", "hello 3; module list", "hello 3; command count",
 ];
 
-/// Requests for a command or subcommand: with too few, enough and too many arguments. A command
-/// with keys gets only the wrong argument counts, because a valid request would be answered by a
-/// store.
+/// Builds requests with too few, enough and too many arguments for a command or subcommand. A
+/// command with keys gets only the wrong argument counts, because a store, not the engine, would
+/// answer a valid request.
 fn requests_for(description: &Reply, out: &mut Vec<String>) {
     let fields = description.list();
     let name = fields[0].text().replace('|', " ");
@@ -96,7 +99,7 @@ fn requests_for(description: &Reply, out: &mut Vec<String>) {
     }
 }
 
-/// All answers over a new connection.
+/// Sends the requests over a new connection, and returns all answers.
 fn answers(address: SocketAddr, requests: &str) -> Vec<Answer> {
     let mut wire = Connection::to(address).unwrap();
     wire.send_text(&format!("{requests}; quit"));
@@ -121,7 +124,8 @@ fn is_intended(request: &str, difference: Difference) -> bool {
     })
 }
 
-/// Describes a difference that is not listed in [`INTENDED`].
+/// Sends a request to the ring and to the standalone store. Returns a description if their answers
+/// differ in a way that [`INTENDED`] does not list.
 fn compare(ring: SocketAddr, bare: SocketAddr, request: &str) -> Option<String> {
     let ours = answers(ring, request);
     let errors = |answers: &[Answer]| answers.iter().filter(|it| it.error().is_some()).count();
@@ -139,10 +143,12 @@ fn compare(ring: SocketAddr, bare: SocketAddr, request: &str) -> Option<String> 
         (_, 0) => Refused,
         _ => Worded,
     };
-    // A store that does not have a command cannot validate its arguments.
+    // Allow the ring to answer differently if the store does not have the command, because that
+    // store cannot validate the arguments.
     let lacks = |it: &Answer| it.error().is_some_and(|it| it.contains("nknown "));
     let is_served = theirs.iter().any(lacks) && is_intended(request, Served);
-    // Each store lists its commands in an order of its own.
+    // Compare the sorted bytes of the answers, because each store lists its commands in a different
+    // order.
     let letters = |answers| {
         let mut letters = format!("{answers:?}").into_bytes();
         letters.sort_unstable();
@@ -162,7 +168,7 @@ fn the_engine_answers_and_refuses_in_the_words_of_its_store() {
         let grid = Grid::start(&program, (1, 1));
         grid.set_order(true);
         let (store, mut bare) = grid.bare_store(&program, "bare");
-        // On a busy machine, any command may be slow.
+        // Turn the slow log off, because on a busy machine any command could appear in it.
         grid.configure_stores("slowlog-log-slower-than", "-1");
         bare.ask_text("CONFIG SET slowlog-log-slower-than -1; SLOWLOG RESET");
         grid.ask_stores(&["SLOWLOG", "RESET"]);

@@ -1,17 +1,19 @@
-//! Messages from clients, transactions, scripts and stores reach subscribers at every node.
+//! Tests that pub/sub messages from clients, transactions, scripts and stores reach the subscribers
+//! at every node.
 
 use dynomite_rig::{Connection, eventually, stores, strings};
 
 use crate::clients::grid::Grid;
 
-/// Asserts that each subscriber gets exactly these messages before a further message.
+/// Asserts that each subscriber gets exactly these messages. To show that there are no more, it
+/// then publishes a marker, which must arrive next.
 #[track_caller]
 fn expect_only(grid: &Grid, subscribers: &mut [Connection], messages: &[&str]) {
     for subscriber in &mut *subscribers {
         assert_eq!(subscriber.answers(messages.len()), messages.join("; "));
     }
-    // Wait until the followers have executed all entries, because a follower could publish a
-    // duplicate message when it does.
+    // Wait until the followers have applied all writes, because a follower could publish a
+    // duplicate message when it applies a write.
     grid.wait_until_equal();
     for node in grid.all() {
         grid.client(node).ask_text("PUBLISH c end");
@@ -99,7 +101,8 @@ fn messages_of_every_origin_reach_every_node_once() {
         }
         all[0].expect_error("GET k", "only (P|S)SUBSCRIBE");
         drop(all);
-        // A ring of one rack has one database.
+        // Test other databases only with several racks, because a ring of one rack has only
+        // database 0.
         if count > tags.len() {
             events_and_monitors_have_the_clients_numbers(&grid, &tags);
         }

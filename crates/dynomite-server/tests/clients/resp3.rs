@@ -1,5 +1,5 @@
-//! Checks that a store's native RESP3 replies reach the client on every route to a store.
-//! `differential` compares all commands on the usual route.
+//! Tests that a store's native RESP3 replies reach the client, whichever route the request takes to
+//! the store. The module `differential` compares all commands, but only on the usual route.
 
 use std::time::Duration;
 
@@ -19,8 +19,9 @@ const REQUESTS: &[&str] = &[
     "MULTI; VISMEMBER @v a; GET; EXEC; VISMEMBER @v a",
 ];
 
-/// The RESP2 and RESP3 clients alternate, so that each finds the shared store connections in the
-/// other's protocol.
+/// Compares the ring's answers with those of a standalone store. A RESP2 client and a RESP3 client
+/// take turns, so that the engine must keep switching its shared store connections between the
+/// protocols.
 fn compare(connect: impl Fn() -> Connection, bare: impl Fn() -> Connection, prefix: &str) {
     let mut pairs = [3, 2].map(|protocol| {
         let mut pair = [connect(), bare()];

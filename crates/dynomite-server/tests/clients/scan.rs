@@ -1,4 +1,4 @@
-//! A scan finds every key, or returns an error.
+//! Tests that a `SCAN` either finds every key or returns an error.
 
 use dynomite_rig::{Connection, eventually, stores, strings};
 

@@ -1,5 +1,5 @@
-//! Scripts and functions must not treat one node's keys as those of the whole ring, and must not
-//! access the engine's databases.
+//! Tests the limits that the engine puts on scripts and functions. They must not mistake one node's
+//! keys for those of the whole ring, and must not access the engine's internal databases.
 
 use dynomite_rig::{Connection, Ring, Shape, stores};
 
@@ -10,7 +10,8 @@ const SCRIPT: &str = "EVAL return~redis.call(unpack(ARGV))";
 const LIBRARY: &str = "#!lua~name=lib\n\
     redis.register_function('run',function(keys,args)~return~redis.call(unpack(args))~end)";
 
-/// Checks a script and a function that execute their arguments, with the declared key `{t}:list`.
+/// Calls `check` with the start of an `EVAL` request, and then of an `FCALL` request. Both declare
+/// the key `{t}:list`, and execute their further arguments as a command.
 fn with_each_caller(check: impl Fn(&mut Connection, &str)) {
     for program in stores::each() {
         let grid = Grid::start(&program, (1, 2));
@@ -102,7 +103,7 @@ fn a_script_stays_in_database_0() {
     });
 }
 
-/// Expressions for `redis.set_repl`.
+/// Different Lua expressions with which a script could reach `redis.set_repl`.
 const WAYS_TO_SET_REPL: &[&str] = &[
     "redis.set_repl",
     "server.set_repl",
@@ -116,8 +117,8 @@ const WAYS_TO_SET_REPL: &[&str] = &[
     "load(('return~_G.redis'):gmatch('.'))().set_repl",
 ];
 
-/// For each expression that reaches `set_repl`, calls it and then increments `n`. Returns the
-/// number of increments.
+/// For each Lua expression that reaches `set_repl`, runs code that tries to turn replication off
+/// and then increments `n`. Returns the number of increments.
 fn write_after_set_repl(client: &mut Connection, is_spread: bool) -> usize {
     let has_functions = client.ask_text("FUNCTION LIST") == "*[]";
     let mut count = 0;
@@ -151,7 +152,8 @@ fn write_after_set_repl(client: &mut Connection, is_spread: bool) -> usize {
     count
 }
 
-/// Checks code that executes its arguments, for a client in database 1.
+/// Checks how a script or function can use other databases, for a client in database 1. `caller` is
+/// the start of a request that executes its further arguments as a command.
 fn use_other_databases(client: &mut Connection, caller: &str, is_spread: bool) {
     client.expect(
 &format!("{caller} SET a 1; {caller} COPY a b DB 3 db\0x 2; {caller} move a 15; {caller} SELECT 2"),

@@ -1,4 +1,4 @@
-//! Small inputs that a proxy easily gets wrong, each with the right answer.
+//! Tests that the ring gives the right answers to small edge cases that a proxy easily gets wrong.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! A store's limits apply to each client of the engine, and never to the engine's own connections.
+//! Tests that a store's limits on clients apply to each client of the engine, and never to the
+//! engine's own connections to the store.
 
 use std::time::Instant;
 
@@ -40,7 +41,7 @@ fn send_value(client: &mut Connection, command: &str, name: &str, bytes: usize) 
     client.answer()
 }
 
-/// Runs `steps`, and asserts that the stores have kept the engines' shared connections.
+/// Runs `steps`, and asserts that no store has meanwhile closed a connection from its engine.
 fn without_harm(grid: &Grid, steps: impl FnOnce()) {
     let losses = || -> Vec<usize> {
         let words = ["link disconnected", "closed its connection"];
@@ -86,7 +87,7 @@ fn a_request_above_a_limit_fails_alone() {
 fn a_store_evicts_no_connection_of_the_engine() {
     for grid in Grid::each(&BOTH_KINDS) {
         let mut client = grid.client(1);
-        // Redis 6.2 evicts no clients.
+        // Skip client eviction for Redis 6.2, which does not have it.
         let evicts = !setting(&mut client, "maxmemory-clients").is_empty();
         without_harm(&grid, || {
             assert_eq!(send_value(&mut client, "SET", "k", 10_000), "+OK");
@@ -152,7 +153,7 @@ fn limits_from_the_stores_file_outlive_an_engine_and_change_live() {
             let node = start_node(&dir, "n", "r", "");
             node.wait_for_store();
             let mut clients = [0, 1].map(|_| node.client());
-            // Each watch needs a connection to the store.
+            // Use `WATCH`, because each watching client needs its own connection to the store.
             for (requests, answers) in [
                 ("WATCH k", "+OK"),
                 ("MULTI; GET k; EXEC", "+OK; +QUEUED; *[$-1]"),

@@ -1,4 +1,5 @@
-//! The modes of `redis-cli`, the commands about other clients, and the advice in refusals.
+//! Tests the modes of `redis-cli`, the commands that inspect other clients, and the advice in the
+//! engine's error messages.
 
 use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
@@ -66,7 +67,7 @@ fn a_refusal_says_what_to_do_instead() {
     }
 }
 
-/// The fields of the only client with this name.
+/// The `CLIENT LIST` fields of the only client with this name.
 fn fields(asker: &mut Connection, name: &str) -> BTreeMap<String, String> {
     let list = String::from_utf8(asker.ask_for_bytes("CLIENT LIST")).unwrap();
     let line = list
@@ -134,8 +135,9 @@ fn every_rack_shows_the_same_replication_and_monitors_and_kills_clients_of_other
                 .contains(&replication)
         });
 
-        // A node answers `CLIENT LIST` only after it has learned of the monitor, so this works even
-        // if the node stalls.
+        // Use `CLIENT LIST` to wait until all nodes know of the `MONITOR` client. A node answers
+        // that command only after it has learned of the monitor, so this works even if a node
+        // stalls.
         eventually("the monitor begins", || {
             monitor.ask_text("MONITOR") == "+OK"
         });

@@ -1,4 +1,5 @@
-//! Client-side caching: a write through any node invalidates the cached value.
+//! Tests client-side caching (`CLIENT TRACKING`): a write through any node must invalidate the
+//! cached value.
 
 use dynomite_rig::{Connection, eventually, strings};
 
@@ -17,7 +18,8 @@ fn tracking(grid: &Grid, node: usize, options: &str) -> Connection {
     client
 }
 
-/// The answer to the last request. Invalidations before that answer concern earlier reads.
+/// Sends the requests, and returns the answer to the last of them. It skips invalidation messages
+/// before that answer, because they concern earlier reads.
 fn read(client: &mut Connection, requests: &str) -> String {
     client.send_text(requests);
     let answers = std::iter::repeat_with(|| client.answer());
@@ -38,8 +40,8 @@ fn a_cache_at_any_node_follows_writes_through_any_node() {
                 };
                 let mut cached = read(&mut cache, &request);
                 writer.expect(&format!("SET {key} {number}"), "+OK");
-                // A follower may still answer with the old value. It must then send an invalidation
-                // after that answer.
+                // Accept the old value for now, because a follower may lag. The follower must then
+                // send an invalidation after that answer.
                 while strings(&cached) != [number.to_string()] {
                     let message = cache.answer();
                     assert!(message.starts_with(">[\"invalidate\""), "{message}");
@@ -83,7 +85,8 @@ fn options_choose_the_keys_and_a_gap_in_the_reports_invalidates_all() {
             let line = list.lines().find(|line| line.contains("resp=3"))?;
             Some(line.split(['=', ' ']).nth(1)?.to_owned())
         };
-        // Redis 6.2 does not show the protocol of its clients.
+        // Skip this check for Redis 6.2, whose `CLIENT LIST` lacks the RESP version by which the
+        // test finds the engine's connection.
         if let Some(id) = reporter(store.ask(&["CLIENT", "LIST"]).text()) {
             store.ask(&["CLIENT", "KILL", "ID", &id]);
             assert_eq!(optin.answer(), ALL);

@@ -1,4 +1,4 @@
-//! Transactions with several clients, several nodes, and a leader that dies.
+//! Tests transactions with several clients, several nodes, and a leader that dies.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -98,7 +98,8 @@ fn add_one(client: &mut Connection) {
     }
 }
 
-/// Clients with and without `WATCH` race at these nodes. `fault` happens half-way.
+/// Lets clients at these nodes increment the same keys concurrently, some with `WATCH` and some
+/// without. Calls `fault` half-way through.
 fn race(grid: &Grid, nodes: &[usize], fault: impl FnOnce()) {
     const ROUNDS: usize = 40;
     let mut first = grid.client(nodes[0]);

@@ -1,4 +1,4 @@
-//! A ring and a standalone store with the same ACL users must give the same answers.
+//! Tests that a ring and a standalone store with the same ACL users give the same answers.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -32,7 +32,7 @@ pub fn with_same_users(users: &str, check: impl Fn(&Grid, SocketAddr, Connection
     }
 }
 
-/// Each line has the requests of a new client.
+/// Test cases for logins and permissions. Each line has the requests of a new client connection.
 const CONVERSATIONS: &[&str] = &[
     "GET a; PING; HELLO; HELLO 3; MULTI; ACL WHOAMI; RESET; QUIT",
     "AUTH x; AUTH app pw; AUTH gone pw; AUTH nobody pw; AUTH a b c; HELLO 2 AUTH app x; GET a",
@@ -57,14 +57,16 @@ fn common(answer: &str) -> String {
 #[test]
 fn clients_get_the_answers_of_a_store_with_the_same_users() {
     with_same_users(USERS, |grid, bare, mut admin| {
-        // The ring uses the error texts of Redis 7.2 and later.
+        // Compare only the error codes with Redis 7.0, because the ring uses the error texts of
+        // Redis 7.2 and later.
         let has_old_words = admin.ask_text("INFO server").contains("redis_version:7.0.");
         let compared = |answers: String| -> Vec<String> {
             let code = |it: &str| it.split([' ', '"']).next().unwrap().to_owned();
             let form = if has_old_words { code } else { common };
             answers.split("; ").map(form).collect()
         };
-        // One by one, because Redis 8.8 loses answers to a wrong password within a pipeline.
+        // Send the requests one by one, because Redis 8.8 loses the answer to a wrong password
+        // within a pipeline.
         let converse = |mut client: Connection, requests: &str| {
             let answers: Vec<String> = requests.split("; ").map(|it| client.ask_text(it)).collect();
             answers.join("; ")
@@ -123,7 +125,8 @@ fn rights_by_database_are_those_of_valkey() {
     }
     let mut client = grid.client(0);
     client.expect("AUTH some pw", "+OK");
-    // Valkey 9.1 does not check the permission for the source database.
+    // Check these only in the ring, because Valkey 9.1 does not check the permission for the source
+    // database.
     for request in ["MOVE a 1", "COPY a a DB 1"] {
         client.expect_error(request, "NOPERM");
     }
@@ -189,7 +192,8 @@ fn commands_are_in_the_categories_that_stores_have_them_in() {
         };
         let [ours, theirs] =
             [&mut client, &mut bare].map(|it| &names(it, "fast") | &names(it, "slow"));
-        // Stores differ in whether `WAIT` and `WAITAOF` block.
+        // Leave out `WAIT` and `WAITAOF`, because stores differ in whether those commands count as
+        // blocking.
         let mut known = &ours & &theirs;
         known.retain(|it| !it.starts_with("wait"));
         assert!(known.len() > 350, "{known:?}");
@@ -213,7 +217,7 @@ fn users_are_read_as_each_store_writes_them() {
         for command in store.ask(&["COMMAND"]).list() {
             rules.push(format!("+{}", command.list()[0].text()));
         }
-        // A store refuses the rules that it does not know.
+        // Also try rules that only newer stores know. An older store refuses them.
         let others = [
             "on >pw ~a* +config|get",
             "%R~a (~b +get)",

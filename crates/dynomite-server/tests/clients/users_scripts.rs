@@ -1,4 +1,4 @@
-//! A script may do what its user may do, and nothing else.
+//! Tests that a script may do what its ACL user may do, and nothing else.
 
 use dynomite_rig::{Connection, stores};
 
@@ -14,9 +14,9 @@ fn eval(client: &mut Connection, script: &str, arguments: &str) -> String {
     client.answer()
 }
 
-/// Calls `check` with a client of the user `app`: for each store with one node, and for the first
-/// store also with two nodes, where the engine adds a second check to scripts. The key `{t}secret`
-/// must stay unchanged.
+/// Calls `check` with a client that is logged in as the user `app`, and asserts that the key
+/// `{t}secret` stays unchanged. It runs a ring of one node for each store. For the default store it
+/// also runs a ring of two nodes, where the engine adds a further check to scripts.
 fn as_app(check: impl Fn(&mut Connection, bool)) {
     for (index, program) in stores::each().iter().enumerate() {
         for nodes in 1..=if index == 0 { 2 } else { 1 } {
@@ -85,7 +85,7 @@ fn a_script_has_the_rights_of_its_user() {
     });
 }
 
-/// Calls that would reach another database.
+/// Arguments for `redis.call` with which a script would reach another database.
 const LEAVING: &[&str] = &[
     "'SELECT',1",
     "'sElEcT','3'",
@@ -129,8 +129,8 @@ fn in_a_ring_with_one_database_only_a_script_with_all_rights_leaves_it() {
     }
 }
 
-/// Expressions that try to get the store's unguarded `redis.call`, or to weaken the engine's
-/// checks.
+/// Lua expressions that try to get the store's original `redis.call`, without the engine's
+/// permission checks, or that try to weaken those checks.
 const WAYS_AROUND: &[&str] = &[
     "_G.redis.call",
     "getfenv(0).redis.call",

@@ -1,4 +1,4 @@
-//! `WAIT` and `WAITAOF` count the replicas that have a connection's writes.
+//! Tests that `WAIT` and `WAITAOF` count the replicas that have a connection's writes.
 
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ fn start(shape: Shape) -> Option<Ring> {
     Some(Ring::start(&engine(), &stores::first()?, shape))
 }
 
-/// Repeats the requests until their answers end with `end`. An election may drop a write, and a
-/// replica's report may arrive after the timeout.
+/// Repeats the requests until their answers end with `end`. Retries are needed because an election
+/// may drop a write, and a replica's acknowledgement may arrive after the timeout of `WAIT`.
 #[track_caller]
 fn reaches(client: &mut Connection, requests: &str, end: &str) {
     eventually(requests, || {
@@ -40,7 +40,8 @@ fn an_only_node_answers_as_a_store_without_replicas() {
         "MULTI; SET k w; WAIT 1 0; WAITAOF 0 0 0; WAIT x 0; EXEC",
     ] {
         let answers = bare.ask_text(requests);
-        // `WAITAOF` was added in Redis 7.2.
+        // Skip commands that the store does not know, because `WAITAOF` exists only from Redis 7.2
+        // on.
         if !answers.contains("unknown command") {
             client.expect(requests, &answers);
         }
@@ -130,7 +131,8 @@ fn only_stores_that_sync_count_as_disks() {
 
 #[test]
 fn a_write_is_counted_at_the_group_that_it_has_moved_to() {
-    // Run alone, because load from other tests could cause an election, which aborts a move.
+    // Run alone, because load from other tests could cause an election, which aborts a key
+    // migration.
     let _alone = alone();
     let Some(program) = stores::first() else {
         return;

@@ -1,4 +1,5 @@
-//! A short sequence of requests on keys of its own.
+//! Defines a *case* of the fuzz test: a short sequence of requests, on keys that no other case
+//! uses.
 
 use std::fmt;
 use std::time::{Duration, SystemTime};
@@ -7,9 +8,9 @@ use std::time::{Duration, SystemTime};
 /// between two beats.
 pub(crate) const BEATS: usize = 3;
 pub(super) const SHORT_TTL: Duration = Duration::from_millis(30);
-/// A placeholder for the time at which a short TTL expires.
+/// A placeholder argument, which is replaced with the Unix time at which a short TTL expires.
 pub(super) const SOON: &str = "<soon>";
-/// Placeholders for the keys.
+/// Placeholders for the three keys of a test case.
 pub(super) const KEYS: [&str; 3] = ["<a>", "<b>", "<c>"];
 
 /// A script that executes its arguments as requests. Each request is preceded by its number of
@@ -17,8 +18,8 @@ pub(super) const KEYS: [&str; 3] = ["<a>", "<b>", "<c>"];
 const SCRIPT: &str = "local at = 1 while at < #ARGV do local last = at + ARGV[at] \
     redis.pcall(unpack(ARGV, at + 1, last)) at = last + 1 end";
 
-/// How a request is sent. Consecutive requests with the same wrapping share one transaction or
-/// script. Only a script spans databases.
+/// Whether a request is sent alone, in a transaction or in a script. Consecutive requests with the
+/// same wrapping share one transaction or script. Only a script can span several databases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wrapping {
     Plain,
@@ -32,12 +33,14 @@ pub(super) struct Step {
     pub(super) beat: usize,
     pub(super) database: u8,
     pub(super) wrapping: Wrapping,
-    /// Each character stands for one byte.
+    /// The command and its arguments. Each character stands for one byte, so that arguments can be
+    /// binary.
     pub(super) words: Vec<String>,
 }
 
 impl Step {
-    /// Blocking commands are always wrapped in a transaction, where they do not block.
+    /// How this request is sent. A blocking command is always sent in a transaction, where it does
+    /// not block.
     fn wrapping(&self) -> Wrapping {
         let name = &self.words[0];
         let blocks = ["bl", "br", "bz"].iter().any(|it| name.starts_with(it))
@@ -55,7 +58,7 @@ impl Step {
     }
 }
 
-/// The request that changes the `selected` database, if it differs.
+/// Returns the `SELECT` request for `database`, unless that database is already `selected`.
 fn select(selected: &mut u8, database: u8) -> Option<Vec<Vec<u8>>> {
     (std::mem::replace(selected, database) != database)
         .then(|| vec!["SELECT".into(), database.to_string().into()])
@@ -69,8 +72,9 @@ pub(crate) struct Case {
 }
 
 impl Case {
-    /// Parses requests with `; ` between them, and ` | ` between beats (pipelines). Each beat is
-    /// one transaction, so that nothing expires within it on a slow machine.
+    /// Parses a hand-written test case. `; ` separates requests, and ` | ` separates the pipelines
+    /// (*beats*) between which short TTLs expire. Each beat is one transaction, so that nothing
+    /// expires within it on a slow machine.
     pub(crate) fn parse(text: &str) -> Self {
         let steps = text.split(" | ").enumerate().flat_map(|(beat, requests)| {
             requests.split("; ").map(move |request| Step {
@@ -96,7 +100,8 @@ impl Case {
         }
     }
 
-    /// The requests of one beat. They begin and end in database 0.
+    /// The requests of one pipeline (`beat`) of the test case, with its placeholders replaced. They
+    /// begin and end in database 0.
     pub(super) fn requests(&self, beat: usize, keys: &[String; 3]) -> Vec<Vec<Vec<u8>>> {
         let soon = SystemTime::UNIX_EPOCH.elapsed().unwrap() + SHORT_TTL;
         let bind = |word: &String| match KEYS.iter().position(|it| word.starts_with(it)) {
@@ -142,7 +147,8 @@ impl Case {
         all
     }
 
-    /// Simpler cases, the shortest first.
+    /// Simpler variants of this test case, for shrinking a failure. The shortest variant comes
+    /// first.
     pub(super) fn simpler(&self) -> Vec<Self> {
         let (mut all, count) = (Vec::new(), self.steps.len());
         let mut add = |change: &dyn Fn(&mut Self)| {

@@ -1,15 +1,16 @@
-//! Spreads cases over databases after they are generated. So a seed gives the same commands with
-//! one database and with several.
+//! Assigns databases to the cases of the fuzz test. That happens after the cases are generated, so
+//! that a seed gives the same commands with one database and with several.
 
 use super::case::{Case, Step, Wrapping};
 use crate::clients::differential::syntax::Grammar;
 
 const DATABASES: [u8; 5] = [0, 0, 1, 2, 3];
-/// Only this database is flushed, because a flush would also erase any differences that other cases
-/// have caused.
+/// The only database that test cases may flush. A flush of another database would erase any
+/// differences between replicas that other cases have caused.
 const FLUSHED: u8 = 15;
 
-/// Most cases stay in one database, so that their requests still affect the same keys.
+/// Assigns random databases to the test cases. Most cases stay in one database, so that their
+/// requests still affect the same keys.
 pub(super) fn spread(cases: &mut [Case], random: &mut impl Grammar) {
     for case in cases {
         let first = random.pick(&DATABASES);
@@ -26,7 +27,8 @@ pub(super) fn spread(cases: &mut [Case], random: &mut impl Grammar) {
     }
 }
 
-/// Uses the same key names in two databases, and transfers keys between them.
+/// Makes a test case alternate between two databases. It uses the same key names in both, and
+/// transfers keys between them.
 fn alternate(case: &mut Case, [mut here, mut there]: [u8; 2], random: &mut impl Grammar) {
     let is_watched = random.below(2) == 0;
     for mut step in std::mem::take(&mut case.steps) {

@@ -1,4 +1,4 @@
-//! Finds the case that caused a symptom, and shrinks that case.
+//! Finds the fuzz case that has caused a failure (a *symptom*), and shrinks that case.
 
 use std::fmt;
 
@@ -12,8 +12,9 @@ pub(super) struct Finding {
 }
 
 impl Finding {
-    /// A store only counts the commands that it rejects, so the case behind a rejection is found by
-    /// bisection. Returns the symptom as the error if neither half reproduces it.
+    /// Finds the test case that has caused the failure `symptom`. If a follower's store has
+    /// rejected a command, the case is found by bisection, because a store only counts its
+    /// rejections. Returns the symptom as the error if neither half of the cases reproduces it.
     pub(super) fn trace(
         ground: &mut Ground,
         cases: &[Case],
@@ -32,7 +33,7 @@ impl Finding {
         found.ok_or(symptom)
     }
 
-    /// The first of the cases that has this kind of symptom.
+    /// Runs the test cases, and returns the first case that fails with this `kind` of symptom.
     fn first(
         ground: &mut Ground,
         cases: &[Case],
@@ -46,8 +47,9 @@ impl Finding {
         Self::trace(ground, cases, symptom, disturbance).ok()
     }
 
-    /// Shrinks the case. All simpler candidates run in one round, unless they need the same key or
-    /// the symptom does not identify its case.
+    /// Shrinks the failing test case, by trying simpler variants of it. All variants run against
+    /// the ring at once, unless they need the same key name, or the failure does not show which
+    /// variant has caused it.
     pub(super) fn shrink(mut self, ground: &mut Ground) -> Self {
         loop {
             let size = match (self.symptom.case, &self.case.name) {

@@ -1,5 +1,5 @@
-//! Random cases. Each has one type of key, few commands and few members, so that its requests
-//! interact.
+//! Generates the random cases of the fuzz test. Each case has one type of key, few commands and few
+//! members, so that its requests interact.
 
 use std::collections::BTreeMap;
 
@@ -13,8 +13,8 @@ use crate::clients::differential::words::{CONTENTS, POOLS};
 pub(super) const LONG: &str =
     "a-word-of-more-than-sixty-four-bytes-which-no-compact-encoding-takes";
 
-/// These pools of arguments replace those of the differential tests. A TTL is either short, or
-/// longer than any round.
+/// The values for argument placeholders, where they differ from those of the differential tests. A
+/// TTL is either short enough to expire during the test, or much longer than the test.
 #[rustfmt::skip]
 const OWN_POOLS: &[(&str, &[&str])] = &[
     ("ttl", &["1000000", "2000000", "4000000", "0"]),
@@ -38,7 +38,7 @@ fn contents() -> impl Iterator<Item = &'static (&'static str, &'static str)> {
     CONTENTS.iter().chain(OWN_CONTENTS)
 }
 
-/// The type of a syntax's keys; `key` for any type.
+/// The data type of the keys in a command's syntax, or `key` if any type will do.
 fn type_of(syntax: &str) -> &'static str {
     let names = syntax.split('$').skip(1);
     let mut names = names.filter_map(|it| it.split(|it: char| !it.is_alphabetic()).next());
@@ -49,8 +49,8 @@ fn type_of(syntax: &str) -> &'static str {
 pub(super) struct Generator<'a> {
     state: u64,
     repertoire: &'a Repertoire,
-    /// The syntaxes for each type of key. Writes are listed more often than reads, so they are
-    /// picked more often.
+    /// The command syntaxes for each type of key. Writes are listed more often than reads, so that
+    /// they are picked more often.
     by_type: BTreeMap<&'static str, Vec<&'a str>>,
     members: Vec<String>,
 }
@@ -83,7 +83,8 @@ impl<'a> Generator<'a> {
             .copied()
             .filter(|it| *it != "key")
             .collect();
-        // These types have the most state that depends on time.
+        // Pick hashes and streams more often, because they have the most state that depends on
+        // time.
         types.extend(["hash", "hash", "stream"].repeat(3));
         self.pick(&types)
     }
@@ -95,7 +96,8 @@ impl<'a> Generator<'a> {
         self.requests(&content.replace("KEY", key))
     }
 
-    /// One request of a syntax, after requests that fill its first key.
+    /// A test case with one random request for `syntax`, preceded by the requests that create its
+    /// first key.
     pub(super) fn sample(&mut self, syntax: &str) -> Case {
         let mut requests = self.fill(type_of(syntax), KEYS[0]);
         requests.extend(self.requests(syntax));
@@ -111,8 +113,9 @@ impl<'a> Generator<'a> {
         }
     }
 
-    /// Only four cases of a round can have the same option-like key name, so further cases get
-    /// ordinary keys.
+    /// Generates `count` random test cases. With `names_like_options`, some keys are named like a
+    /// command's option. At most four cases can share such a name, so further cases get ordinary
+    /// keys.
     pub(super) fn cases(&mut self, count: usize, names_like_options: bool) -> Vec<Case> {
         let mut cases: Vec<Case> = Vec::new();
         for _ in 0..count {
@@ -165,7 +168,8 @@ impl<'a> Generator<'a> {
                         Wrapping::Script,
                     ]);
                 }
-                // The manual warns that this command can hang Kvrocks in a transaction.
+                // Send `LINSERT` outside a transaction, because in a transaction it can hang
+                // Kvrocks, as the manual warns.
                 if self.repertoire.is_kvrocks
                     && words[0] == "linsert"
                     && wrapping == Wrapping::Transaction
@@ -183,7 +187,8 @@ impl<'a> Generator<'a> {
         Case { name, steps }
     }
 
-    /// Fills keys, and sets TTLs on them and on their fields.
+    /// The first requests of a test case. They create its keys, and set TTLs on the keys and on
+    /// their fields.
     fn opening(&mut self, kind: &str) -> Vec<Vec<String>> {
         let mut requests = self.fill(kind, KEYS[0]);
         if self.below(3) == 0 {

@@ -1,5 +1,5 @@
-//! The test ring, which runs many cases at once under one disturbance, such as a restart or a
-//! failover.
+//! Runs the cases of the fuzz test against a real ring, and compares the replicas afterwards. A
+//! *round* runs many cases at once under one disturbance, such as a restart or a failover.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,33 +15,35 @@ use crate::order::restarts::{resume_alone, wait_for_file};
 
 pub(super) const REJECTION: &str = "a rejected effect";
 const CRASH: &str = "the leader's store has crashed or hangs";
-/// Known rejections of replicated commands, which the manual documents.
+/// Errors with which a follower's store is known to reject replicated commands. The manual
+/// documents them.
 const REPEATED_ID: &str = "IID already exists";
 const FULL_FILTER: &str = "non scaling filter is full";
 const EMPTY_SCORE: &str = "scores can't be converted";
-/// The requests of this many cases are sent at once.
+/// How many test cases have their requests sent in one pipeline.
 const PIPELINED: usize = 25;
 
-/// What happens to the ring during a round. In every round, one follower also gets the writes only
-/// after all short TTLs have expired.
+/// The fault that the ring suffers while a batch of test cases runs. With every fault, one follower
+/// also lags: it gets the writes only after all short TTLs have expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Disturbance {
     Lag,
     /// The leader's store also deletes expired data in the background.
     Expiry,
-    /// The other follower is killed, and loads its files.
+    /// The follower that does not lag is killed, and restarts from its files.
     Restart,
-    /// Like `Restart`, but after a snapshot between two pipelines of requests.
+    /// Like `Restart`, but the store first takes a snapshot between two pipelines of requests.
     Snapshot,
-    /// A follower takes over, and the former leader loads its files.
+    /// A follower becomes the leader, and the former leader restarts from its files.
     Takeover,
 }
 
 #[derive(Debug)]
 pub(crate) struct Symptom {
-    /// The index of the case, if the symptom identifies it.
+    /// The index of the test case that has failed, if it is known.
     pub(super) case: Option<usize>,
-    /// The read that differs, [`REJECTION`] or [`CRASH`].
+    /// The kind of failure: the read command whose answers differ between replicas, or
+    /// [`REJECTION`], or [`CRASH`].
     pub(super) kind: &'static str,
     pub(super) details: String,
 }
@@ -63,7 +65,7 @@ impl Ground {
         }
     }
 
-    /// Gives the followers a newer release.
+    /// Makes the followers run `program`, a newer release of the store.
     pub(super) fn with_followers(mut self, program: &Path) -> Self {
         self.followers = Some(program.to_owned());
         self
@@ -88,7 +90,8 @@ impl Ground {
         })
     }
 
-    /// Runs the cases in an emptied ring. At most four of them may have the same key name.
+    /// Empties the ring, runs the test cases, and returns the failures. At most four of the cases
+    /// may have the same key name.
     ///
     /// If the replicas never get in sync, there is nothing to compare, and the test fails with the
     /// ring's logs.
@@ -109,21 +112,24 @@ impl Ground {
         };
         let outcome = round.run(disturbance);
         let mut symptoms = round.symptoms;
-        // Each release has its own fields in this answer.
+        // Ignore `XINFO STREAM` if the stores have different releases, because each release has
+        // different fields in that answer.
         symptoms.retain(|it| self.followers.is_none() || it.kind != "xinfo stream @");
         if let Err(why) = outcome {
             println!("the round has ended early: {why}");
             let ring = self.ring();
             let facts = || [0, 1, 2].map(|rack| ring.facts(rack));
             assert!(!symptoms.is_empty(), "{why}: {:#?}", facts());
-            // The symptom explains why the round ended early. Tracing it needs a new ring.
+            // Discard the ring, because it is broken. The search for the case that has caused the
+            // failure needs a new ring.
             self.ring = None;
         }
         symptoms
     }
 }
 
-/// The keys of each case. Cases with the same key name get different capitalisations of it.
+/// The key names for each test case. Cases that ask for the same name get different capitalisations
+/// of it.
 fn keys_of(cases: &[Case]) -> Vec<[String; 3]> {
     let mut uses = BTreeMap::<String, usize>::new();
     let keys = |(index, case): (usize, &Case)| {
@@ -168,8 +174,9 @@ impl Round<'_> {
         self.ring.node(followers[0]).signal(Signal::CONT);
         let settled = self.settle();
         if self.rejections() != before {
-            // After an election, a deposed leader is repaired with whole values. A rejection may
-            // then come from that repair and not from a case.
+            // Do not blame a test case after an unplanned election. The deposed leader's keys are
+            // then overwritten with the new leader's values, and a store may have rejected one of
+            // those writes.
             if term(self.ring) != first_term {
                 return Err("a rejection came with an unplanned election".to_owned());
             }
@@ -183,7 +190,8 @@ impl Round<'_> {
                 .lines()
                 .filter(|it| it.contains("error to its"))
                 .max_by_key(|it| it.split_once(' ').map(|it| it.1));
-            // A known rejection is no symptom. Its repair must still leave equal stores.
+            // Do not report a rejection that the manual documents. The stores must still be equal
+            // after the engine has repaired the affected keys.
             if !line.is_some_and(|it| self.known_rejections.iter().any(|known| it.contains(known)))
             {
                 self.symptoms.push(Symptom {
@@ -242,8 +250,8 @@ impl Round<'_> {
         self.settle()
     }
 
-    /// With background expiry off, requests find expired keys still in the store, however slow the
-    /// machine is.
+    /// Turns the stores' background expiry on or off. While it is off, requests find expired keys
+    /// still in the store, however slow the machine is.
     fn set_expiry(&self, is_on: bool) {
         self.ring
             .ask_stores(&["DEBUG", "SET-ACTIVE-EXPIRE", if is_on { "1" } else { "0" }]);
@@ -269,8 +277,8 @@ impl Round<'_> {
             client.send_words(&requests).unwrap();
             for request in &requests {
                 let answer = client.next_answer().unwrap().unwrap();
-                // After a refused `SELECT`, the ring refuses all later requests, and the replicas
-                // would be equal without anything being tested.
+                // Fail if a `SELECT` is refused. The ring would then refuse all later requests, and
+                // the replicas would be equal without anything being tested.
                 assert!(
                     request[0] != b"SELECT" || answer.error().is_none(),
                     "{answer}"
@@ -294,7 +302,7 @@ impl Round<'_> {
         store.and_then(|mut it| it.try_ask_text("PING")).is_ok()
     }
 
-    /// Waits until all stores have executed the same entries, and returns the leader.
+    /// Waits until all stores have executed the same log entries, and returns the leader.
     fn settle(&self) -> Result<usize, String> {
         let mut needs_copy = false;
         eventually("all racks have the same last entry", || {
@@ -307,8 +315,8 @@ impl Round<'_> {
             return Err("a node needs a copy".to_owned());
         }
         let leader = self.ring.leader();
-        // A node answers a write only after its store has executed all earlier entries, so this
-        // waits for each store.
+        // Send a dummy write through each node, to wait for its store. A node answers a write only
+        // after its store has executed all earlier log entries.
         for rack in self.ring.racks() {
             self.ring.client(rack).ask(&["DEL", "-"]);
         }
@@ -339,8 +347,8 @@ impl Round<'_> {
         if leads {
             self.ring.node(rack).get("/state/standby").unwrap();
             self.ring.leader_among(&self.ring.racks_without(rack));
-            // Wait until the store is a replica. On an overloaded machine, the engine could exit
-            // before that.
+            // Wait until the former leader's store has become a replica. On an overloaded machine,
+            // its engine could otherwise be killed before that.
             eventually("the store follows", || {
                 stores::is_kvrocks(self.program)
                     || self.ring.store(rack).info("master_link_status") == "up"
@@ -355,8 +363,8 @@ impl Round<'_> {
         }
         self.ring.restart(rack, self.program, |_| ());
         self.set_expiry(false);
-        // Reset the error counters. A command that failed while the files were loaded would trigger
-        // a full copy, and leave nothing to compare.
+        // Reset the store's error counters. Otherwise a command that failed while the files were
+        // loaded would trigger a full copy, which would hide any differences.
         self.ring.store(rack).ask(&["CONFIG", "RESETSTAT"]);
         resume_alone(self.ring, rack)?;
         self.settle()
@@ -381,8 +389,8 @@ impl Round<'_> {
     }
 }
 
-/// Whether an append-only file has an `HSETEX` that the store logged without its key. The engine
-/// must have such a file rewritten.
+/// Whether an append-only file has an `HSETEX` that the store has logged without its key, which is
+/// a bug of the store. The engine must make the store rewrite such a file.
 fn has_lost_key(volume: &Path) -> bool {
     let mut files = fs::read_dir(volume.join("appendonlydir"))
         .unwrap()

@@ -1,12 +1,12 @@
-//! A seeded fuzz test (a *hunt*) for differences between the replicas of a real ring.
-//! `docs/internals/stores.md` says how to run it for longer.
+//! Tests that the replicas of a real ring stay equal under random requests. This seeded fuzz test
+//! is called a *hunt*. `docs/internals/stores.md` says how to run it for longer.
 //!
-//! - `repertoire`: a store's write commands and options
-//! - `generator`, `case`: random sequences of them
-//! - `databases`: spreads the cases over databases
-//! - `ground`: runs many cases while followers lag, restart and take over
-//! - `view`: what is compared
-//! - `finding`: shrinks a failure
+//! - `repertoire` lists a store's write commands and their options.
+//! - `generator` and `case` build test cases, which are random sequences of those commands.
+//! - `databases` spreads the cases over databases.
+//! - `ground` runs many cases while followers lag, restart and take over.
+//! - `view` reads the data that is compared between stores.
+//! - `finding` shrinks a failing case.
 
 mod case;
 mod databases;
@@ -35,7 +35,7 @@ use crate::engine;
 const CASES: usize = 400;
 const DISTURBANCES: [Disturbance; 5] = [Takeover, Snapshot, Expiry, Restart, Lag];
 
-/// The stores of this vendor, from this release on.
+/// The binaries of this vendor's stores, from the release `series` on.
 pub(crate) fn stores_since(vendor: Vendor, series: (u16, u16)) -> Vec<PathBuf> {
     static RELEASES: LazyLock<Vec<(Release, PathBuf)>> = LazyLock::new(|| {
         let with_release = |program: PathBuf| {
@@ -54,7 +54,8 @@ pub(crate) fn stores_since(vendor: Vendor, series: (u16, u16)) -> Vec<PathBuf> {
     found
 }
 
-/// A round depends only on its seed, so a failed round can be run again by itself.
+/// Generates the test cases for one seed. They depend only on that seed, so a failure can be
+/// reproduced without the earlier seeds.
 fn cases_of(seed: u64, repertoire: &Repertoire, only_database: Option<u8>) -> Vec<Case> {
     let mut generator = Generator::new(seed, repertoire);
     let mut cases = generator.cases(CASES, seed.is_multiple_of(2));
@@ -72,7 +73,8 @@ fn hunt(mut ground: Ground, disturbances: &[Disturbance], rounds: u64) {
     for (compared, seed) in (1..).zip(test_tier::seeds(0..rounds)) {
         let cases = cases_of(seed, &repertoire, repertoire.is_kvrocks.then_some(0));
         let disturbance = disturbances[usize::try_from(seed).unwrap() % disturbances.len()];
-        // Print the seed now, because a failing round prints only its ring's logs.
+        // Print the seed before running it, because a failure inside the run prints only the ring's
+        // logs.
         println!("seed {seed}, {disturbance:?}");
         let mut symptoms = ground.run(&cases, disturbance);
         let count = symptoms.len();
@@ -130,14 +132,16 @@ fn followers_of_a_newer_release_stay_equal_to_their_leader() {
     }
 }
 
-/// Fuzzes with the engine's workarounds for store bugs turned off, until a case with this symptom
-/// shrinks to a short input with `command`.
+/// Checks that the fuzz test can find a known bug of a store. It fuzzes with the engine's
+/// workarounds turned off, until a failure of this `kind` shrinks to a short test case with
+/// `command`.
 fn rediscover(program: &Path, database: u8, kind: &str, command: &str) {
     let mut ground = Ground::new(engine().without_corrections(), program);
     let repertoire = Repertoire::of(&mut ground.ring().store(0));
     for seed in 0..100 {
         let mut cases = cases_of(seed, &repertoire, Some(database));
-        // Cases are independent, so those without the command would only cost time.
+        // Drop the cases without the command, because cases are independent and these would only
+        // cost time.
         cases.retain(|it| it.has(command));
         for symptom in ground.run(&cases, Lag) {
             if symptom.kind == kind

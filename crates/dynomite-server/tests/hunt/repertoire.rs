@@ -1,4 +1,5 @@
-//! The write commands that a store lists, in the syntax notation of the differential tests.
+//! Builds the list of commands to fuzz from the write commands that a store reports. It uses the
+//! syntax notation of the differential tests.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +25,8 @@ const NOT_HUNTED: &[(&str, &str)] = &[
     ),
 ];
 
-/// Forms that neither a store's description nor the differential tests give.
+/// Further command syntaxes to fuzz, which come neither from the store's `COMMAND DOCS` nor from
+/// the differential tests.
 const FURTHER: &[&str] = &[
     "eval $duplicating_script 2 $key $key",
     "pfmerge $hll [$hll]",
@@ -35,8 +37,8 @@ const FURTHER: &[&str] = &[
     "xtrim $stream (maxlen ~ $count|minid ~ $id) [limit $count]",
 ];
 
-/// The writes of modules, and reads that could change a value. They are listed by hand, because the
-/// modules describe too little of their arguments.
+/// The syntaxes of the Redis modules' write commands, and of their reads that could change a value.
+/// They are listed by hand, because the modules do not describe their arguments in enough detail.
 #[rustfmt::skip]
 const OF_MODULES: &[&str] = &[
     "json.set $json $path $document [nx|xx]", "json.mset {$json $path $document}", "json.merge $json $path $document",
@@ -64,7 +66,8 @@ const OF_MODULES: &[&str] = &[
 pub(super) struct Repertoire {
     /// The names of the writes that must be fuzzed.
     pub(super) writes: BTreeSet<String>,
-    /// These include reads, because a read may delete expired data.
+    /// The syntaxes from which requests are generated. They include reads, because a read may
+    /// delete expired data.
     pub(super) syntaxes: Vec<String>,
     /// The syntaxes that come from `COMMAND DOCS`. Redis 6.2 and Kvrocks do not have that command.
     pub(super) described: Vec<String>,
@@ -119,8 +122,8 @@ impl Repertoire {
         }
     }
 
-    /// Whether a case may trigger a store crash that the manual documents, and that later releases
-    /// have fixed.
+    /// Whether a test case may trigger a known crash of this store release. The manual documents
+    /// these crashes, and later releases have fixed them.
     pub(super) fn may_crash(&self, case: &Case) -> bool {
         let mut requests = case.steps.iter().map(|it| &it.words);
         match self.version.as_str() {
@@ -164,7 +167,8 @@ fn has_flag(argument: &Reply, flag: &str) -> bool {
     entry(argument, "flags").is_some_and(|it| it.list().contains(&Reply::of(flag)))
 }
 
-/// A command without a key gets no syntax, because it may do anything.
+/// Builds a command's syntax from `COMMAND DOCS`. Returns `None` for a command without a key,
+/// because such a command may do anything to the store.
 fn describe(store: &mut Connection, name: &str) -> Option<String> {
     let Reply::List(docs) = store.ask(&["COMMAND", "DOCS", name]) else {
         return None;

@@ -1,5 +1,5 @@
-//! Everything that a client can read in a store, except the bookkeeping that the manual allows to
-//! differ between replicas.
+//! Reads everything that a client can see in a store, so that replicas can be compared. It leaves
+//! out the bookkeeping fields that the manual allows to differ between replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,12 +52,13 @@ const READS: &[(&str, &[&str])] = &[
 
 pub(super) const LIFETIME: &str = "pexpiretime @";
 
-/// For each key, its reads with their answers.
+/// The contents of a store. For each key, it has the read commands that were sent, with their
+/// answers.
 pub(super) struct View(BTreeMap<(Database, String), Reads>);
 
 type Reads = Vec<(&'static str, String)>;
 
-/// The first read of a key that two stores answer differently.
+/// A difference between two stores: the first read command on a key that they answer differently.
 pub(super) struct Difference {
     pub(super) database: Database,
     pub(super) key: String,
@@ -104,7 +105,8 @@ impl View {
             let (_, own) =
                 found.unwrap_or_else(|| panic!("add reads for {kind:?} to hunt/view.rs"));
             reads.push((key, if is_exact { LIFETIME } else { "pttl @" }));
-            // Redis 6.2 and Kvrocks have no TTLs on hash fields.
+            // Skip the scripts that read the TTLs of hash fields, because Redis 6.2 and Kvrocks
+            // have no such TTLs.
             let own = own
                 .iter()
                 .filter(|it| is_exact && !is_kvrocks || !it.starts_with("eval"));
@@ -158,15 +160,16 @@ fn comparable(read: &str, reply: &Reply) -> String {
         pairs.map(show_all).collect::<Vec<_>>()
     };
     let mut parts: Vec<String> = match (read.split(" @").next().unwrap(), reply) {
-        // Redis 6.2 reports only the remaining TTL, not the expiry time. Compare its logarithm,
-        // because the long TTLs of the cases differ by a factor of 2.
+        // Compare only the logarithm of the remaining TTL, because Redis 6.2 does not report the
+        // exact expiry time. That is enough to tell the tests' long TTLs apart, which differ by a
+        // factor of 2.
         ("pttl", Reply::Number(left @ 1..)) => return format!("2^{}", left.ilog2()),
         ("hgetall", Reply::List(all)) => all.chunks(2).map(show_all).collect(),
         ("smembers" | "eval_ro FIELDS 1" | "eval_ro VECTORS 1", Reply::List(all)) => {
             all.iter().map(show).collect()
         }
-        // Keep the id and the consumer. Drop the idle time and the delivery count, which follow
-        // them.
+        // Compare only each pending entry's id and consumer. Its idle time and delivery count may
+        // differ between replicas.
         ("xpending", Reply::List(all)) => all.iter().map(|it| show_all(&it.list()[..2])).collect(),
         ("xinfo groups", Reply::List(all)) => all
             .iter()
@@ -186,7 +189,8 @@ fn show(reply: &Reply) -> String {
         Reply::Number(number) => number.to_string(),
         Reply::Text(text) => format!("{text:?}"),
         Reply::Error(text) => {
-            // `TS.RANGE` mistakes a key such as `count` for its option.
+            // Allow the TSDB parse error too, because `TS.RANGE` mistakes a key such as `count` for
+            // its option.
             assert!(
                 ["NOGROUP", "NotFound", "no such key", "TSDB: Couldn't parse"]
                     .iter()

@@ -1,4 +1,4 @@
-//! A ring answers as a standalone memcached does.
+//! Tests that a ring of memcached answers as a standalone memcached does.
 
 use dynomite_rig::stores;
 use proptest::prelude::*;
@@ -10,15 +10,16 @@ use super::{QUORUM, client_of, scaled, start};
 use crate::FLUSH;
 
 pub(super) fn requests() -> impl Strategy<Value = String> {
-    // Two standalone stores may differ in how they pad a number that gets shorter, and in whether
-    // they accept a number above 2^63. So these numbers avoid both cases.
+    // Use only three-digit numbers that stay the same length. Even two standalone stores may differ
+    // in how they pad a number that gets shorter, and in whether they accept a number above 2^63.
     let value = "[5-8][0-9]{2}|(END\r\n|-|é){0,3}";
     let line = "(set|set|add|replace|append|prepend) k[0-7] (0|7|4294967295) (0|0|9000|-1|2592001|2147483000)";
     let storage = (line, value, "( noreply)?");
     let meta_set = ("k[0-7]", value, "( F7)?( T0| T9000| T-1)?( M[SERAP])?( q)?");
     prop_oneof![
         15 => meta_set.prop_map(|(key, value, flags)| format!("ms {key} {}{flags}\r\n{value}", value.len())),
-        // Releases differ in whether a miss repeats the key and the opaque token.
+        // Request the key and the opaque token only with `q`, which suppresses misses. Releases
+        // differ in whether a miss repeats those two.
         15 => "mg k[0-7]( v)? f( u| T9000)?( k q s Oab)?|mn",
         8 => "md k[0-7]( C99999999999)?|ma k[0-7]( v)?( D5)?( J600 N9000)?( MI| MD)?",
         40 => storage.prop_map(|(line, value, end)| format!("{line} {}{end}\r\n{value}", value.len())),
@@ -30,7 +31,8 @@ pub(super) fn requests() -> impl Strategy<Value = String> {
     ]
 }
 
-/// Releases of memcached differ in these lines. A ring answers as 1.6.18 does, whichever release it has.
+/// Tests unusual request lines that releases of memcached answer differently. A ring must answer
+/// them as memcached 1.6.18 does, whichever release it runs.
 #[test]
 fn odd_lines_get_the_same_answer_with_every_release() {
     let Some(ring) = start(1, 1, "") else {
@@ -111,7 +113,8 @@ fn large_requests_get_the_answers_of_a_bare_store() {
         .map(|it| format!("set {it} 0 0 1 noreply\r\nx"))
         .collect();
     let mut pipelines = vec![format!("{}\r\nget {}", sets.join("\r\n"), keys.join(" "))];
-    // The store refuses the second size, and the engine refuses the third size.
+    // The first size is accepted. The store refuses the second size, and the engine itself refuses
+    // the third.
     for size in [1_000_000, 1_500_000, 2_500_000] {
         for (name, end) in [("set", ""), ("set", " noreply"), ("append", "")] {
             let value = "v".repeat(size);

@@ -1,5 +1,5 @@
-//! A key's decider, which is the replica that executes its writes first, fails, freezes, restarts
-//! or warms up.
+//! Tests a ring of memcached while a key's *decider* fails, freezes, restarts or warms up. The
+//! decider is the replica that executes the key's writes first.
 
 use dynomite_rig::{Node, Ring, eventually};
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
@@ -89,8 +89,8 @@ fn freeze_decider(pid_in: impl Fn(&Ring) -> Pid) {
 
     let pid = pid_in(&ring);
     freeze(pid);
-    // When the frozen engine resumes, it reads first from the peer that sent first. So the `delete`
-    // overtakes the `set`.
+    // Let the client `late` send first, so that its later `delete` overtakes the `set` of the
+    // client `early`. When the frozen engine resumes, it reads first from the peer that sent first.
     late.send("delete first");
     await_first_write(ring.node(2));
     let error = early.ask("incr n 1\r\nset k 0 0 3\r\nold");

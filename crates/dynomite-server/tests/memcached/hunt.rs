@@ -1,6 +1,6 @@
-//! A fuzz test: answers and items must match those of a standalone store. Meanwhile a replica lags
-//! until short TTLs have expired, and then becomes the decider (the replica that executes writes
-//! first).
+//! Tests with random requests that a ring of memcached has the same answers and items as a
+//! standalone store. Meanwhile one replica lags until short TTLs have expired. It then takes over
+//! as the replica that executes writes first.
 
 use dynomite_rig::{Ring, WAIT_TIMEOUT, eventually, stores};
 use proptest::prelude::*;
@@ -16,7 +16,8 @@ const CASES: usize = 100;
 /// A short TTL, in seconds. memcached's clock has a resolution of one second.
 const SHORT_TTL_SECONDS: u32 = 2;
 
-/// Requests for the keys `k0` and `k1`. Each is sent before the takeover (0) or after it (1).
+/// A test case: requests for the keys `k0` and `k1`. The number says whether a request is sent
+/// before (0) or after (1) the lagging replica takes over.
 type Case = Vec<(usize, String)>;
 
 fn cases_of(seed: u64) -> Vec<Case> {
@@ -36,7 +37,8 @@ fn cases_of(seed: u64) -> Vec<Case> {
     cases.new_tree(&mut runner).unwrap().current()
 }
 
-/// The first cases have a key that is named like a keyword of the protocol.
+/// Replaces `k0` and `k1` with the keys of the test case `index`. The first cases get a key that is
+/// named like a keyword of the protocol.
 fn with_keys(request: &str, index: usize) -> String {
     let own = format!("a{index}");
     let first = ["0", "q", "T1", "END", "mn"]
@@ -48,7 +50,8 @@ fn with_keys(request: &str, index: usize) -> String {
         .replace(" k1", &format!(" b{index}"))
 }
 
-/// Values, flags, and whether each TTL is unlimited, long or very long.
+/// Describes the items of the test case `index` in a store: their values, their flags, and whether
+/// each TTL is unlimited, long or very long.
 fn items(store: &mut Client, index: usize) -> String {
     let lifetimes = ["mg k0 t", "mg k1 t"].map(|it| store.ask(&with_keys(it, index)).len());
     format!(
@@ -73,7 +76,8 @@ fn outlast(ring: &Ring, client: &mut Client, nodes: &[usize]) {
     }
 }
 
-/// The cases that differ, each with its first difference.
+/// Runs the test cases against a ring and a standalone store. Returns the cases whose results
+/// differ, each with its first difference.
 fn run(cases: &[Case]) -> Vec<(Case, String)> {
     let ring = start_as(shape(3, 1).with_timeout(WAIT_TIMEOUT / 2)).unwrap();
     let bare = ring.bare_store(&stores::memcached().unwrap(), "bare");
@@ -133,8 +137,8 @@ fn replicas_stay_equal_with_memcached() {
     for (round, seed) in test_tier::seeds(0..1).enumerate() {
         let cases = cases_of(seed);
         let mut found = run(&cases);
-        // On a stalled machine, a short TTL can expire within a pipeline. So only differences that
-        // occur twice count.
+        // Run again, and keep only the differences that occur twice. On a stalled machine, a short
+        // TTL can expire within a pipeline, and cause a false difference.
         if !found.is_empty() {
             let again = run(&cases);
             found.retain(|it| again.contains(it));

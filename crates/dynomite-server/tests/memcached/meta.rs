@@ -1,4 +1,5 @@
-//! Behaviour of the meta commands that the comparison with a standalone store cannot check.
+//! Tests the behaviour of memcached's meta commands that the comparison with a standalone store
+//! cannot check.
 
 use dynomite_rig::eventually;
 
@@ -32,8 +33,9 @@ fn cas_numbers_and_the_right_to_recache_hold_at_every_node() {
 
         let second = cas_of(&mut one, &format!("ms {key} 1 c C{first}\r\n2"));
         assert_eq!(one.ask(&format!("ms {key} 1 C{first} q\r\n9")), "EX\r\n");
-        // The request of meta-memcache's option `mark_stale_on_cas_mismatch`, and then the flags
-        // `P` and `L`, which are hints for a proxy.
+        // First send the request that the client library meta-memcache sends with
+        // `mark_stale_on_cas_mismatch`. Then try the flags `P` and `L`, which are hints for a
+        // proxy.
         assert_eq!(one.ask(&format!("ms {key} 1 C{first} I\r\n9")), "EX\r\n");
         assert_eq!(one.ask(&format!("mg {key} Ppath/ v Lx")), "VA 1\r\n2\r\n");
         assert_eq!(one.ask(&format!("md {key} C{first}")), "EX\r\n");
@@ -49,7 +51,7 @@ fn a_base64_key_names_any_bytes() {
         return;
     };
     let mut client = client_of(&ring, 0);
-    // These are `é`, `a b`, a line end before `mn`, and 186 NUL bytes.
+    // These Base64 keys decode to `é`, `a b`, a line end followed by `mn`, and 186 NUL bytes.
     for key in ["w6k=", "YSBi", "DQptbg==", &"A".repeat(248)] {
         let pipeline = "ms KEY 1 b q\r\n1\r\nma KEY b v q\r\nmg KEY v q\r\nmg KEY b v k q\r\nmn";
         assert_eq!(

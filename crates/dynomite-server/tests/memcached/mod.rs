@@ -1,4 +1,4 @@
-//! Rings of memcached.
+//! Tests rings whose stores are memcached.
 
 mod client;
 
@@ -20,13 +20,13 @@ use crate::{engine, is_long};
 
 const QUORUM: &str = "  read_consistency: dc_safe_quorum\n  write_consistency: dc_quorum\n";
 
-/// The number of iterations for a test: `count`, or ten times as many in long runs.
+/// The number of iterations for a test: `count`, or ten times as many in the long test tier.
 fn scaled(count: usize) -> usize {
     if is_long() { 10 * count } else { count }
 }
 
-/// The nodes are listed rack by rack, so the first nodes are the deciders, which execute writes
-/// first.
+/// Describes a test ring with this many racks and tokens. Its nodes are numbered rack by rack. The
+/// nodes of the first rack execute each write before the other replicas do.
 fn shape(racks: usize, tokens: usize) -> Shape {
     const TOKENS: [&[u32]; 2] = [&[u32::MAX], &[u32::MAX / 2, u32::MAX / 2 * 2]];
     Shape::new(racks, TOKENS[tokens - 1]).with_timeout(Duration::from_secs(5))

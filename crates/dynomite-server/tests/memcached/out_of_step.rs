@@ -1,5 +1,5 @@
-//! No client gets another client's answer, whatever it sends, and even if a store's reply is lost
-//! or duplicated.
+//! Tests that no client gets another client's answer. That must hold whatever clients send, and
+//! even if a store's reply is lost or duplicated.
 
 use dynomite_rig::{Ring, eventually};
 
@@ -13,7 +13,7 @@ fn own_hit(reader: usize) -> String {
     hit(&format!("key{reader}"), &format!("secret{reader}"))
 }
 
-/// Clients that each have a key, spread over the nodes.
+/// Connects clients to the nodes in turn, and gives each client its own key and value.
 fn readers(ring: &Ring) -> Vec<Client> {
     let reader = |index| {
         let mut client = client_of(ring, index % ring.nodes().len());
@@ -46,7 +46,8 @@ fn keys_and_values_that_look_like_options_or_replies_get_one_answer() {
     let keys = "noreply 0 q k END MN VALUE HTTP/1.1 \tnoreply noreply\u{b} \u{1}\u{7f}é";
     let large = format!("0 0 {0}\r\n{1}", 2 << 20, "x".repeat(2 << 20));
     for key in keys.split(' ').chain([&*long]) {
-        // The test's client splits lines at any white space.
+        // Expect no particular answer for a key with white space, because the test's client splits
+        // lines at any white space.
         let found = |value| (!key.contains(char::is_whitespace)).then(|| hit(key, value));
         let fixed = |answer: &str| Some(answer.to_owned());
         for (request, answer) in [
@@ -98,7 +99,8 @@ fn a_dropped_or_doubled_answer_gives_no_client_a_foreign_value() {
         ("touch none 0", "NOT_FOUND\r\n", "EN"),
         ("get none", MISS, "MN\r\n"),
     ] {
-        // Releases differ in whether the miss of `mg` repeats the key.
+        // Ask the store how it answers a miss of `mg`, because releases differ in whether that
+        // answer repeats the key.
         let miss = store_of(&ring, 0).ask("mg none k");
         let spoiled = if spoiled == "EN" { &miss } else { spoiled };
         for (copies, is_alone) in [0, 2].into_iter().flat_map(|it| [(it, false), (it, true)]) {
@@ -121,8 +123,9 @@ fn a_dropped_or_doubled_answer_gives_no_client_a_foreign_value() {
                 closed_connections(ring.node(0)) == closed
             });
             eventually("the node heals", || read_own_keys(&mut readers) == 0);
-            // After this request, no marker (a request that checks the pairing of replies) is in
-            // flight. So the next injected fault hits the next request.
+            // Send one more request, so that the next injected fault hits the intended request.
+            // Otherwise it could hit a pending *marker*, a request with which the engine checks
+            // that replies match their requests.
             assert_eq!(client.ask("get none"), MISS);
         }
     }

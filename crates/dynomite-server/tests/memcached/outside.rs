@@ -1,4 +1,5 @@
-//! Real client libraries and their own tests, against three racks.
+//! Tests a ring of three racks with real memcached client libraries, and with their own test
+//! suites.
 
 use std::process::Command;
 
@@ -9,8 +10,9 @@ use super::client::hit;
 use super::{await_peers, await_service, client_of, start, store_of};
 use crate::FLUSH;
 
-/// Runs a program against a node that is not the decider of any key. `host` and `port` are the
-/// program's options for the address.
+/// Runs a client program against a node of the second rack, and returns its output. That node
+/// forwards every write, because the first rack executes writes first. `host` and `port` are the
+/// program's flags for the address.
 fn output_of(command: &mut Command, [host, port]: [&str; 2]) -> Option<String> {
     let ring = start(3, 2, FLUSH)?;
     let address = ring.node(3).clients;
@@ -51,11 +53,13 @@ fn pytest(selection: &str) -> Option<String> {
 
 #[test]
 fn the_integration_tests_of_pymemcache_pass_in_long_runs() {
-    // `test_tls` needs a server with pymemcache's own certificate.
+    // Skip `test_tls`, which needs a server with pymemcache's own certificate. `test_touch` runs
+    // separately below.
     let Some(output) = only_long().and_then(|()| pytest("not test_tls and not test_touch")) else {
         return;
     };
-    // `test_misc` changes the memory limit of its store, which a ring refuses.
+    // Expect `test_misc` to fail, because it changes the store's memory limit, which a ring
+    // refuses.
     assert!(output.contains("6 failed, 88 passed"), "{output}");
     let mut failures = output.lines().filter(|line| line.starts_with("FAILED"));
     assert!(
@@ -64,8 +68,8 @@ fn the_integration_tests_of_pymemcache_pass_in_long_runs() {
     );
     assert!(output.contains("would reach only one store"), "{output}");
 
-    // `test_touch` touches an item with a TTL of one second, which expires at the next tick of
-    // memcached's clock. So it may need a retry.
+    // Retry `test_touch`, because it can fail by chance. It touches an item with a TTL of one
+    // second, and that item expires at the next tick of memcached's clock.
     eventually("test_touch passes between two ticks", || {
         pytest("test_touch").unwrap().contains("6 passed")
     });
@@ -83,7 +87,8 @@ fn begin_warm_up(ring: &Ring, newcomer: usize, donor: usize) {
     });
 }
 
-/// Waits until these stores have all earlier writes of a coordinator.
+/// Waits until these stores have all writes that clients have sent to the node `coordinator` so
+/// far.
 fn await_writes(ring: &Ring, coordinator: usize, stores: &[usize], mark: &str) {
     eventually("the stores have followed", || {
         client_of(ring, coordinator).set("mark", mark);
@@ -93,8 +98,9 @@ fn await_writes(ring: &Ring, coordinator: usize, stores: &[usize], mark: &str) {
     });
 }
 
-/// Each round checks the items of the previous round. It then writes all of them again, which
-/// replaces the sidecar's copy.
+/// Tests that the items of the client library meta-memcache survive a rolling restart. Each round
+/// checks the items of the previous round, and then writes all of them again. So the test needs no
+/// sidecar to copy items to a new node.
 #[test]
 fn meta_memcache_keeps_its_items_through_a_roll_in_long_runs() {
     let Some(packages) = only_long().and_then(|()| path_in("DYNOMITE_PYMEMCACHE")) else {

@@ -1,4 +1,4 @@
-//! Clients and commands that a ring of memcached refuses.
+//! Tests which clients and commands a ring of memcached refuses.
 
 use std::io::Read as _;
 

@@ -1,4 +1,4 @@
-//! The replicas of a healthy ring agree.
+//! Tests that the replicas of a healthy ring of memcached have the same items.
 
 use dynomite_rig::{Ring, eventually};
 

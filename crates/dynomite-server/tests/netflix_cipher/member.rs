@@ -1,4 +1,4 @@
-//! Nodes that run our engine or Netflix's, each with a real store.
+//! Starts test nodes that run our engine or Netflix's Dynomite, each with a real store.
 
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
@@ -42,7 +42,7 @@ pub struct Site {
 }
 
 impl Site {
-    /// `None` on a machine without a store.
+    /// Prepares nodes that have no RSA key file. `None` if no store is installed.
     pub fn without_key() -> Option<Self> {
         Some(Self {
             store: stores::first()?,
@@ -51,7 +51,8 @@ impl Site {
         })
     }
 
-    /// Netflix's engine works only with a key of 1024 bits.
+    /// Prepares nodes that share an RSA key file. The key has 1024 bits, because Netflix's Dynomite
+    /// works with no other size.
     pub fn with_key() -> Option<Self> {
         let site = Self::without_key()?;
         let key = PrivateKey::new(&mut getrandom::SysRng, 1024).unwrap();
@@ -88,7 +89,7 @@ impl Site {
             datacenter: place.datacenter,
             token: place.token,
             addresses,
-            // Large values take long on a busy machine.
+            // Use a long request timeout, because large values take long on a busy machine.
             timeout: WAIT_TIMEOUT / 2,
             ..NodeConfig::new(&self.dir, &name, place.rack, extra)
         };

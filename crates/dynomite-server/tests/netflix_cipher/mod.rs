@@ -1,4 +1,4 @@
-//! The encryption of Netflix's engine, between processes on loopback.
+//! Tests the peer encryption of Netflix's Dynomite, between real processes on loopback.
 //!
 //! A test whose name ends in `_with_netflix` needs the path of Netflix's engine in `DYNOMITE_C`.
 
@@ -14,7 +14,7 @@ use crate::run_engine;
 const CANARY: &str = "a-value-that-nobody-may-read";
 
 const HERE: Place = Place::new("dc1", "a", 0);
-/// This node owns all keys of its rack.
+/// A second node in the rack of `HERE`. Its token makes it own all keys of that rack.
 const SAME_RACK: Place = Place::new("dc1", "a", u32::MAX);
 const OTHER_RACK: Place = Place::new("dc1", "b", 0);
 const OTHER_DATACENTER: Place = Place::new("dc2", "a", 0);
@@ -23,7 +23,8 @@ fn netflix() -> Option<String> {
     Some(test_tier::path_in("DYNOMITE_C")?.display().to_string())
 }
 
-/// Starts two nodes. `near` reaches `far` through a relay that records the traffic.
+/// Starts two nodes, `near` and `far`. `near` reaches `far` through a test proxy that records the
+/// traffic.
 fn pair(site: &Site, programs: [&str; 2], far: Place, option: &str) -> (Member, Member, Relay) {
     let [near_at, far_at] = [Addresses::unused(), Addresses::unused()];
     let settings = |seed: String| format!("{}  dyn_seeds:\n  - {seed}\n", site.secure(option));
@@ -43,7 +44,8 @@ fn pair(site: &Site, programs: [&str; 2], far: Place, option: &str) -> (Member, 
     (near, far_member, tap)
 }
 
-/// Whether a value that `near` writes to `far`, and reads, can be seen on the link.
+/// Writes and reads a value on `far` through `near`. Returns whether the proxy between them has
+/// seen that value in plaintext.
 fn is_readable(near: &Member, far: &Member, tap: &Relay) -> bool {
     eventually("the peer has the value", || {
         near.node.client().ask(&["GETSET", "k", CANARY]) == Reply::of(CANARY)
@@ -81,7 +83,8 @@ fn mixed_engines_encrypt_the_links_that_the_option_names_with_netflix() {
     the_option_decides_which_links_are_readable([&netflix, OURS]);
 }
 
-/// Sends the traffic that every engine can decrypt.
+/// Starts two nodes with encryption, and sends the kinds of traffic that both our engine and
+/// Netflix's can decrypt.
 fn encrypted_pair_under_load(programs: [&str; 2]) -> Option<(Site, Member, Member, Relay)> {
     let site = Site::with_key()?;
     let (near, far, tap) = pair(&site, programs, SAME_RACK, "all");

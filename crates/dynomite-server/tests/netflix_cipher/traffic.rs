@@ -1,13 +1,14 @@
-//! Requests through `near` for keys that `far` owns.
+//! Generates encrypted traffic between two nodes, by sending requests to the node `near` for keys
+//! that the node `far` owns.
 
 use dynomite_rig::Reply;
 
 use super::member::Member;
 
-/// The plaintext size of a full chunk, with the default `mbuf_size`.
+/// How many plaintext bytes Netflix's Dynomite encrypts as one chunk, with the default `mbuf_size`.
 const FULL_CHUNK: usize = 16_320;
 
-/// A pseudo-random text that includes bytes which look like padding.
+/// A pseudo-random text that includes bytes which look like AES padding.
 fn value(seed: usize, length: usize) -> String {
     let mut state = seed as u64;
     let next = |_| {
@@ -17,14 +18,15 @@ fn value(seed: usize, length: usize) -> String {
     (0..length).map(next).collect()
 }
 
-/// Compares without printing megabytes.
+/// Like `assert_eq!`, but prints only the start of a value, which may have megabytes.
 #[track_caller]
 fn assert_same(found: &Reply, expected: &Reply, what: &str) {
     let start = || format!("{found:?}").chars().take(80).collect::<String>();
     assert!(found == expected, "{what}: {}", start());
 }
 
-/// Requests and answers end at every offset of a block, and around the end of a chunk.
+/// Checks values of many sizes, so that messages end at every offset of an AES block, and around
+/// the end of an encrypted chunk.
 pub fn values_of_many_sizes(near: &Member, far: &Member) {
     let (mut client, mut store) = (near.node.client(), far.store.client());
     let sizes = (0..17).chain(FULL_CHUNK - 34..FULL_CHUNK + 2);
@@ -61,7 +63,8 @@ pub fn several_keys(near: &Member) {
     assert_eq!(client.ask(&["DEL", "x", "y"]), Reply::Number(2));
 }
 
-/// Short strings that fill several chunks, so that length lines cross the ends of chunks.
+/// Short strings that fill several encrypted chunks, so that RESP length lines cross the ends of
+/// chunks.
 fn many_strings(round: usize) -> Vec<String> {
     let string = |at: usize| value(round + at, (round + at * at) % 29);
     (0..3000).map(string).collect()
@@ -72,7 +75,8 @@ fn push<'a>(key: &'a str, strings: &'a [String]) -> Vec<&'a str> {
     ["RPUSH", key].into_iter().chain(strings).collect()
 }
 
-/// Netflix's engine can send these requests, but cannot decrypt them.
+/// Checks requests with thousands of short arguments. Netflix's Dynomite can send such requests,
+/// but cannot decrypt them.
 pub fn requests_of_many_strings(near: &Member, far: &Member) {
     for round in 0..8 {
         let (key, strings) = (format!("pushed{round}"), many_strings(round));
@@ -83,7 +87,8 @@ pub fn requests_of_many_strings(near: &Member, far: &Member) {
     }
 }
 
-/// Netflix's engine can send these answers, but cannot decrypt them.
+/// Checks answers with thousands of short strings. Netflix's Dynomite can send such answers, but
+/// cannot decrypt them.
 pub fn answers_of_many_strings(near: &Member, far: &Member) {
     for round in 0..8 {
         let (key, strings) = (format!("read{round}"), many_strings(round));

@@ -1,5 +1,5 @@
-//! Databases 1 to 15 in a ring with one order. `each_store`, `rejections`, `rescale` and
-//! `local_writes` have further cases.
+//! Tests databases 1 to 15 in a ring with leader-based replication. The modules `each_store`,
+//! `rejections`, `rescale` and `local_writes` have further cases.
 
 use dynomite_protocol::order::{LEDGER_KEY, POSITION_KEY};
 use dynomite_rig::{Connection, Ring, Shape, eventually, stores};
@@ -19,7 +19,8 @@ pub fn write(mut connection: Connection, requests: &str) {
 #[test]
 fn old_keys_move_in_and_all_databases_survive_a_restart() {
     for program in &stores::each() {
-        // Only in a durable ring does the leader have an applied position.
+        // The number is how many stores keep their applied log position in a key. Followers always
+        // do, but the leader does only in a durable ring, which syncs each write to disk.
         for (shape, applied_positions) in [
             (Shape::THREE_AT_QUORUM.on_volumes(), 2),
             (Shape::THREE_AT_QUORUM.durable(), 3),
@@ -49,8 +50,8 @@ fn old_keys_move_in_and_all_databases_survive_a_restart() {
     }
 }
 
-/// Writes directly to the leader's store, as a script could in an older release, and then lets
-/// another rack become leader.
+/// Puts stray keys into the store's internal databases, as a script could in an older release. It
+/// writes directly to the leader's store, and then lets another rack become leader.
 fn leave_strays(ring: &Ring, requests: &str) {
     let leader = ring.leader();
     write(ring.store(leader), &format!("MULTI; {requests}; EXEC"));

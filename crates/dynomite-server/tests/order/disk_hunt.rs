@@ -1,4 +1,4 @@
-//! A seeded fuzz test with disk faults. Each seed injects a few faults into a ring under load, and
+//! Tests random disk faults. For each seed, it injects a few faults into a ring under load, and
 //! then restarts all nodes from their files.
 
 use std::path::Path;
@@ -107,8 +107,8 @@ fn suffer(trial: &mut Trial, random: &mut Random) {
     trial.wait_until_healthy();
 }
 
-/// The other two replicas work. So a client of this node must be served, unless the node has become
-/// unready, which removes it from the Services.
+/// Checks that a node with a failing volume either serves a client or becomes unready, which
+/// removes it from the Services. Serving is possible because the other two replicas work.
 fn serves_or_leaves(trial: &mut Trial, node: usize) {
     let (address, begun) = (trial.ring.node(node).site().clients(), Instant::now());
     trial.ring.wait_until("the node serves or leaves", |ring| {

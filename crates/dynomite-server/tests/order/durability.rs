@@ -1,6 +1,7 @@
-//! Power cuts and failing disks, under real stores, engines and sidecars.
+//! Tests power cuts and failing disks, with real stores, engines and sidecars.
 //!
-//! A long run tries each case on each store. Otherwise the releases of Redis and Valkey share the cases.
+//! The long test tier tries each case on each store. Otherwise the cases are divided among the
+//! releases of Redis and Valkey.
 
 use std::path::PathBuf;
 use std::thread;
@@ -17,8 +18,8 @@ const FOLLOWER: usize = 1;
 const HUNG_STORE_TIMEOUT: Duration = Duration::from_mins(1);
 const STALL_DURATION: Duration = Duration::from_secs(3);
 
-/// The stores for a test. Kvrocks is included in long runs, and with `is_for_kvrocks` in short runs
-/// too.
+/// The stores with which a test runs. Kvrocks is included if `is_for_kvrocks` is set, and always in
+/// the long test tier.
 fn stores_of(is_for_kvrocks: bool) -> Vec<PathBuf> {
     let kvrocks = stores::kvrocks().filter(|_| is_for_kvrocks || is_long());
     stores::each().into_iter().chain(kvrocks).collect()
@@ -36,8 +37,9 @@ fn without_durability_a_power_cut_loses_acknowledged_writes() {
         let Some(mut trial) = Trial::under_load(&store, false) else {
             return;
         };
-        // Stall Redis, so that it cannot reach its next periodic sync. Kvrocks needs no stall: it
-        // leaves that sync to the sidecar, whose syncs these simulated disks ignore.
+        // Block Redis' syncs, so that its periodic sync cannot save the writes. Kvrocks does not
+        // need that. The sidecar syncs its files, and the simulated disks ignore the sidecar's
+        // syncs.
         if !stores::is_kvrocks(&store) {
             trial.stall_stores(&ALL);
         }
@@ -47,8 +49,8 @@ fn without_durability_a_power_cut_loses_acknowledged_writes() {
     }
 }
 
-/// If the ring acknowledged a write before a follower had synced it, this test would lose that
-/// write.
+/// Tests that the followers have synced every acknowledged write. The leader never returns after
+/// the power cut, so any write that only the leader had synced would be lost.
 #[test]
 fn the_followers_have_every_write_if_the_leader_never_returns() {
     for mut trial in durable_trials(stores_of(true)) {
@@ -84,16 +86,17 @@ fn torn_files_repeat_no_write_after_a_second_power_cut() {
         trial.ring.switch(&ALL, false);
         trial.cut_power(&[followers[0]], Tail::Torn);
         trial.cut_power(&[followers[1], leader], Tail::Zeros);
-        // Recover without the leader, because it would win the election, and a copy of its data
-        // would replace the torn files.
+        // Restart only the followers, to test their damaged files. The leader would win the
+        // election, and a copy of its data would replace those files.
         trial.recovers_with(&followers);
         trial.cut_power(&followers, Tail::Torn);
         trial.recovers_with(&ALL);
     }
 }
 
-/// The lagging follower gets its last entries from a backlog, which stays intact when a process is
-/// killed.
+/// Tests that the followers need no full copy after all nodes have died. A lagging follower gets
+/// its missing entries from another node's replication backlog. That backlog survives a killed
+/// process, so in that case the test kills the nodes instead of cutting their power.
 #[test]
 fn only_the_former_leader_copies_after_all_nodes_have_died() {
     for (store, lags) in stores_of(true)
@@ -172,8 +175,9 @@ fn a_copy_is_on_its_disk_once_it_counts() {
     }
 }
 
-/// The other replicas keep serving, and the affected replica returns when its disk works again. In
-/// a long run, a power cut then tests its files.
+/// Checks that a disk fault affects only one replica. The other replicas keep serving, and the
+/// affected replica returns when its disk works again. In the long test tier, a power cut then
+/// tests its files.
 fn costs_one_replica(fault: DiskFault) {
     for role in [LEADER, FOLLOWER] {
         let turn = fault as usize + role;

@@ -1,4 +1,5 @@
-//! The parts of the order that depend on how a store replicates, with every store.
+//! Tests, with every store, the parts of leader-based replication that depend on how the store
+//! replicates.
 
 use dynomite_rig::{Reply, Ring, Shape, eventually, stores};
 
@@ -80,7 +81,8 @@ fn every_form_of_expiry_is_corrected_for_the_followers_clock() {
                 .unwrap();
             let request = form.replace('@', &(now + 300).to_string());
             write(&ring, 0, &[&["SET", "k", "1"], &["HSET", "h", "f", "v"]]);
-            // Most stores do not support some of these requests.
+            // Skip a request that this store refuses, because most stores support only some of
+            // these requests.
             if let Reply::Error(_) = ring.client(0).ask(&request.split(' ').collect::<Vec<_>>()) {
                 continue;
             }
@@ -125,7 +127,8 @@ fn a_key_expires_in_all_racks(ring: &Ring) {
     ring.wait_until_equal();
     assert_expires_within(ring, "long", 1000);
 
-    // `DBSIZE` counts an expired key until the store deletes it, and it touches no key.
+    // Watch the expiry with `DBSIZE`, which counts an expired key until the store deletes it.
+    // Unlike a read, `DBSIZE` does not itself trigger that deletion.
     let before = ring.ask_stores(&["DBSIZE"]);
     let lock = ["SET", "short", "v", "NX", "PX", "100"];
     assert_eq!(client.ask(&lock), Reply::of("OK"));
@@ -141,7 +144,8 @@ fn assert_expires_within(ring: &Ring, key: &str, seconds: i64) {
         let left: i64 = left.text().parse().unwrap();
         assert!((seconds / 2..=seconds).contains(&left), "{key}: {left} s");
     }
-    // Redis 6.2 does not have this command; its stores all give the same error.
+    // This also passes with Redis 6.2, which lacks `PEXPIRETIME`, because all stores then give the
+    // same error.
     let moments = ring.ask_stores(&["PEXPIRETIME", key]);
     assert!(moments.iter().all(|it| *it == moments[0]), "{moments:?}");
 }
@@ -168,7 +172,8 @@ fn random_effects_and_evictions_are_decided_once(ring: &Ring) {
         ring.configure_stores("maxmemory-policy", policy);
         ring.configure_stores("maxmemory", bytes);
     };
-    // The backlog counts as used memory, so set the limit high enough for it.
+    // Set `maxmemory` well above the current usage, because the store's replication backlog counts
+    // as used memory.
     let used: usize = ring.store(leader).info("used_memory").parse().unwrap();
     configure(&(used + (6 << 20)).to_string(), "volatile-ttl");
     let value = "v".repeat(256 << 10);
@@ -192,9 +197,9 @@ fn write(ring: &Ring, rack: usize, requests: &[&[&str]]) {
     }
 }
 
-/// Performs the steps of a sidecar's warm-up. Nobody writes during the copy, so the store stops at
-/// the cut (the end of the copy) without a sidecar's help. The writes after the cut must come from
-/// the leader's log.
+/// Warms up the node `newcomer` as its sidecar would, and checks that it then follows the leader.
+/// Nobody writes during the copy, so no sidecar is needed to stop the copy at the right offset. The
+/// later writes must come from the leader's log.
 pub fn a_newcomer_copies_and_follows(ring: &Ring, newcomer: usize, donor: usize) {
     ring.copy(newcomer, ring, donor);
     ring.leader();
@@ -219,7 +224,8 @@ fn a_leader_on_standby_hands_over(ring: &Ring) {
     Race::new(ring, "standby", &others, 4).assert_fair(&[&standby, &back], &[]);
 }
 
-/// Both sides of a partition write at `DC_ONE`. The side with the majority wins a conflict.
+/// Checks that a deposed leader's unreplicated writes are reconciled after a partition. Both sides
+/// write at `DC_ONE`, and the side with the majority must win each conflict.
 fn a_tail_is_repaired(ring: &Ring) {
     let deposed = ring.leader();
     ring.set_level("dc_one");
@@ -245,7 +251,7 @@ fn a_tail_is_repaired(ring: &Ring) {
         ring.client(deposed),
         "SELECT 1; INCR both; SELECT 2; MOVE moved 3; SELECT 4; SET lost 1",
     );
-    // Redis 6.2 has no functions.
+    // Remember whether loading works, because Redis 6.2 has no functions.
     let load = |rack, name: &str| {
         let code = format!("#!lua name={name}\nredis.register_function('{name}',function() end)");
         ring.client(rack).ask(&["FUNCTION", "LOAD", &code]) == Reply::of(name)

@@ -1,5 +1,5 @@
-//! A read in a following datacenter must count as an access at the home, because the home decides
-//! what to evict. Only the home's stores have an eviction policy here.
+//! Tests that a read in a follower datacenter counts as an access to the key at the home, which
+//! decides what to evict. In these tests, only the home's stores have an eviction policy.
 
 use std::time::Duration;
 

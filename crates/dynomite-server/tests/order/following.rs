@@ -1,4 +1,5 @@
-//! Commands in a datacenter that follows a home, and so has no leaders.
+//! Tests commands in a follower datacenter, which replicates from the home and has no leaders of
+//! its own.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Command, Stdio};
@@ -82,7 +83,8 @@ fn every_kind_of_command_works_before_and_after_a_switchover() {
         Shape::TWO_AT_ONE.on_volumes(),
         Shape::ONE_NODE,
     ];
-    // Each shape runs, and in a long run each store.
+    // Pair the stores with the ring configurations, so that each configuration and each store runs
+    // at least once.
     let programs = stores::each();
     let rounds = programs.len().max(shapes.len());
     let pairs = programs.iter().cycle().zip(shapes.into_iter().cycle());
@@ -180,8 +182,9 @@ fn tracking(both: &Datacenters, home: &mut Connection) {
     assert_eq!(next(listener), "message __redis__:invalidate cached");
 }
 
-/// A duplicate message, or an internal message of the engines, would be noticed, because it would
-/// arrive instead of the next expected message.
+/// Checks that pub/sub messages reach the subscribers in both datacenters. A duplicate, or an
+/// internal message of the engines, would fail the check, because it would arrive instead of the
+/// next expected message.
 fn messages(both: &Datacenters, here: &mut Connection, home: &mut Connection) {
     let (mut all, mut shards) = (
         subscribers(both, "PSUBSCRIBE *"),
@@ -263,8 +266,8 @@ fn a_subscriber_gets_messages_from_another_rack_while_its_own_replica_is_on_stan
     };
     let mut all = subscribers(&both, "SUBSCRIBE news");
     both.following.node(1).get("/state/standby").unwrap();
-    // Wait until the state change is known: that node confirms these subscriptions only after it
-    // has announced its new state.
+    // Subscribe again only to wait until the other nodes know that this node is on standby. The
+    // node confirms these subscriptions only after it has announced its new state.
     subscribers(&both, "SUBSCRIBE other");
     for count in 0..3 {
         ask(&mut both.home.client(0), &format!("PUBLISH news {count}"));
@@ -294,7 +297,8 @@ fn without_the_home_writes_name_it_and_local_reads_and_messages_go_on() {
     both.wait_until_equal();
 }
 
-/// The producer is at the home for the first half of the jobs, and the workers are there for the second.
+/// Tests `BullMQ` across datacenters. For the first half of the jobs, the producer is at the home
+/// and the workers are in the other datacenter. For the second half, it is the other way round.
 #[test]
 fn bullmq_runs_with_its_producer_and_its_workers_in_different_datacenters_in_long_runs() {
     let Some(mut both) =

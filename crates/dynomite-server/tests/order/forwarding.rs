@@ -1,4 +1,4 @@
-//! Two datacenters without a home, which send each other their writes.
+//! Tests two datacenters without a home, which forward their writes to each other.
 
 use std::path::Path;
 
@@ -9,7 +9,8 @@ use crate::engine;
 use crate::order::restarts::{resume, wait_for_file};
 use crate::order::start_ring_with;
 
-/// The far ring runs the engine binary in `DYNOMITE_FAR_ENGINE`, if that variable is set.
+/// Starts two datacenters, `near` and `far`, that forward their writes to each other. `far` runs
+/// the engine binary in `DYNOMITE_FAR_ENGINE`, if that variable is set.
 fn rings(program: &Path, shape: Shape) -> (Ring, Ring) {
     let far_engine = std::env::var_os("DYNOMITE_FAR_ENGINE").map_or_else(engine, Engine::new);
     let mut near = start_ring_with(program, shape);
@@ -28,7 +29,8 @@ fn missed(ring: &Ring, rack: usize) -> u64 {
     count.unwrap_or(0)
 }
 
-/// Waits until the far ring has received all earlier writes that this rack will ever forward.
+/// Waits until the datacenter `far` has received the earlier writes of this rack of `near`, except
+/// those that will never be forwarded.
 fn wait_for_copies(near: &Ring, rack: usize, far: &Ring) {
     let count = near.client(rack).ask(&["INCR", "last"]).text();
     eventually("the last write has crossed", || {
@@ -105,7 +107,8 @@ fn a_write_that_failed_does_not_cross() {
             .text(),
         "0"
     );
-    // The write without a quorum may still have been executed here.
+    // The write that got no quorum counts as missed by the other datacenter, because it may still
+    // have been executed here.
     assert_eq!(missed(&near, rack), before + 1);
 }
 

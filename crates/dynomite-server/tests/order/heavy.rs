@@ -1,5 +1,5 @@
-//! A heavy request harms at most its own client. To check that, another client at each node keeps
-//! incrementing a counter.
+//! Tests that an expensive request harms at most its own client. To check that, another client at
+//! each node keeps incrementing a counter.
 
 use std::env;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,8 +16,8 @@ use crate::is_long;
 use crate::order::repertoire::{self, REPERTOIRES};
 use crate::order::{start_ring, start_ring_with};
 
-/// The interval between increments of the counting clients, which must leave the CPUs to the heavy
-/// requests.
+/// How long the clients that increment counters wait between increments, so that they leave the
+/// CPUs to the expensive requests.
 const INCREMENT_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Runs `work` while a client at each of these racks increments a counter, which must never fail.
@@ -54,7 +54,8 @@ pub fn beside_counters(ring: &Ring, racks: &[usize], work: impl FnOnce()) -> Dur
     })
 }
 
-/// Runs `work`, and asserts that afterwards no replica needs a full copy, and the stores are equal.
+/// Runs `work` while other clients increment counters. Asserts that afterwards no replica needs a
+/// full copy, and the stores are equal.
 fn harmlessly(ring: &Ring, what: &str, work: impl FnOnce()) {
     harmlessly_by(ring, what, digest::of_store, work);
 }
@@ -76,8 +77,8 @@ fn harmlessly_by(
     ring.wait_until_equal_by(&[], digest);
 }
 
-/// A digest without the key `original`. Digesting that large key takes longer than most cases, and
-/// no case writes to it.
+/// A digest of a store without its large key `original`. Digesting that key would take longer than
+/// most test cases, and no case writes to it.
 fn without_original(store: &mut Connection) -> String {
     let mut keys = store.ask(&["KEYS", "*"]).texts();
     keys.retain(|it| it != "original");
@@ -85,8 +86,8 @@ fn without_original(store: &mut Connection) -> String {
     format!("{keys:?} {:?}", digest::of_keys(store, &keys))
 }
 
-/// How many stores have executed this slow command as a request of their engine, not by
-/// replication, since the last call.
+/// How many stores have logged this command as slow since the last call. Only a request from the
+/// store's own engine counts, not a replicated command.
 fn slow_executions(ring: &Ring, name: &str) -> usize {
     let logs = ring.ask_stores(&["SLOWLOG", "GET", "1000"]);
     ring.ask_stores(&["SLOWLOG", "RESET"]);
@@ -101,7 +102,8 @@ fn set_timeout(ring: &Ring, millis: u64) {
     }
 }
 
-/// `DYNOMITE_TEST_SEED` chooses the sizes, the nodes, and the cases of a short run.
+/// Tests that no command on a large key harms the ring. `DYNOMITE_TEST_SEED` chooses the sizes, the
+/// nodes, and which cases run outside the long test tier.
 #[test]
 fn no_command_on_a_large_key_harms_the_ring() {
     let _alone = alone();
@@ -140,8 +142,8 @@ fn no_command_on_a_large_key_harms_the_ring() {
                     repertoire::play(&mut client, request, size);
                     let name = request.split(' ').next().unwrap();
                     let executions = slow_executions(&ring, name);
-                    // Exceptions: the counting clients send `INCR` too, and `SCRIPT` goes to every
-                    // store.
+                    // Allow these two commands to run on several stores. The clients with the
+                    // counters send `INCR` too, and the engine sends `SCRIPT` to every store.
                     let is_shared = ["INCR", "SCRIPT"].contains(&name);
                     assert!(
                         executions <= 1 || is_shared,
@@ -151,20 +153,22 @@ fn no_command_on_a_large_key_harms_the_ring() {
                 }
             });
         }
-        // Compare `original` between the stores, once for all its cases.
+        // Compare the large key `original` between the stores only once, after all its test cases.
         ring.client(0).ask(&["DEL", "a", "b"]).text();
         ring.wait_until_in_sync();
         ring.wait_until_equal();
     }
     assert!(seen > 0, "the slow logs show no request");
-    // The shared list of cases leaves out these commands, because it is also used for rings of
-    // several nodes, where no key leaves database 0.
+    // Check that the shared list of test cases lacks only these write commands, which are tested
+    // below. They are missing there because rings of several nodes use that list too, and there no
+    // key can leave database 0.
     let missing = repertoire::missing_writes(&mut ring.client(0));
     assert_eq!(missing, ["flushall", "flushdb", "move"]);
     harmlessly(&ring, "MOVE", || {
         ring.client(1).expect("MOVE original 1", ":1");
     });
-    // A flush also deletes the counters, so it runs without the counting clients.
+    // Test the flushes without the clients that increment counters, because a flush deletes the
+    // counters too.
     for flush in ["flushall", "flushdb"] {
         REPERTOIRES[3].fill(&mut ring.client(1), 100_000);
         assert_eq!(ring.client(2).ask(&[flush]), Reply::of("OK"));
@@ -281,7 +285,8 @@ fn a_paused_replica_catches_up_after_answers_and_effects_above_the_size_of_the_l
     ring.wait_until_equal();
 }
 
-/// The latencies are compared with those of a standalone store, but are only printed.
+/// Tests large answers and large values. It also prints their latencies beside those of a
+/// standalone store, but asserts nothing about latency.
 #[test]
 fn a_large_answer_reaches_only_the_rack_that_asked_and_a_large_value_all_racks() {
     let _alone = alone();
@@ -348,8 +353,8 @@ fn a_copy_that_reads_nothing_is_still_ended_at_the_stores_limit() {
     eventually("the copy is ended", || has_replicas("1"));
     ring.wait_until_in_sync();
     ring.set_order(false);
-    // Poll for the limit: the leader's store is a primary throughout, so its role does not show
-    // whether it has received its engine's last commands.
+    // Poll for the limit, because the engine may not have restored it yet. The switch of modes
+    // waits only for each store to be a primary, which the leader's store already was.
     eventually("every store has its usual limit again", || {
         let limits = ring.ask_stores(&["CONFIG", "GET", "client-output-buffer-limit"]);
         let usual = format!(" {REPLICA_BUFFER} 0 0");

@@ -1,4 +1,5 @@
-//! Rings whose stores have the module Search. The test module's query counts all keys.
+//! Tests rings whose stores have the Redis Search module. The tests use a fake module, whose
+//! `FT.SEARCH` counts all keys.
 
 use std::path::Path;
 use std::time::Duration;
@@ -129,7 +130,8 @@ fn a_leader_that_has_changed_an_index_alone_is_merged_and_then_copied() {
             let ring = start_ring_with(program, Shape::THREE_AT_ONE.relayed());
             ring.client(0).expect(CREATE, "+OK");
             ring.wait_until_in_sync();
-            // Retry, because a leader that has already noticed its isolation executes no change.
+            // Retry, because a leader that has already noticed its isolation does not execute the
+            // change to the index.
             let deposed = (0..5).find_map(|_| change_alone(&ring, change, alone));
             let deposed = deposed.expect("a leader executes the change");
             ring.client(deposed).expect("INCR kept", ":1");
@@ -147,7 +149,8 @@ fn a_leader_that_has_changed_an_index_alone_is_merged_and_then_copied() {
     });
 }
 
-/// Returns the leader, still cut off, if its store has executed the change.
+/// Isolates the leader, and sends it a change to the search indexes. If its store has executed the
+/// change, returns that leader, which is still isolated.
 fn change_alone(ring: &Ring, change: &str, names: &str) -> Option<usize> {
     let leader = ring.leader();
     let mut client = ring.client(leader);
@@ -212,7 +215,8 @@ fn what_would_make_an_answer_wrong_is_refused() {
         assert!(answers.contains("not supported inside MULTI"), "{answers}");
         client.expect("FT._LIST", "*[]");
 
-        // Imitate keys that the ring had before the module was added.
+        // Write directly to the store, to imitate keys that database 3 had before the module was
+        // added.
         grid.store(grid.leader()).ask_text("SELECT 3; SET a 1");
         eventually("the leader knows of the other database", || {
             let answers = client.ask_text(&format!("{CREATE}; FT.DROPINDEX i"));
@@ -266,7 +270,8 @@ fn a_following_region_has_the_indexes_after_a_switchover() {
     with_search(|program| {
         let mut both = start_datacenters(program, Shape::THREE_AT_ONE, Duration::ZERO);
         let mut client = both.following.client(0);
-        // The module counts all keys, and the first copy has left one.
+        // Expect 2, because the fake module counts all keys, and the initial warm-up of this
+        // datacenter has left one test key.
         client.expect(&format!("{CREATE}; SET a 1; FT.SEARCH i *"), "+OK; +OK; :2");
         wait_for_indexes(&both.following, "*[+i]");
         both.home

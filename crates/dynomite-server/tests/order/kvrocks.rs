@@ -1,4 +1,5 @@
-//! Kvrocks under one order: its write batches, the repair of a deposed leader, and compactions.
+//! Tests Kvrocks with leader-based replication: its write batches, restoring the keys of a deposed
+//! leader, and compactions.
 
 use dynomite_rig::{Connection, Reply, Ring, Shape, digest, eventually, stores};
 use rustix::process::Signal;
@@ -40,7 +41,8 @@ fn settle(ring: &Ring) {
     ring.wait_until_equal();
 }
 
-/// Compacts twice: the first round drops expired metadata, and the second drops the elements.
+/// Compacts a Kvrocks store twice. The first compaction drops the metadata of expired keys, and the
+/// second drops their elements.
 fn compact(store: &mut Connection) {
     for _ in 0..2 {
         run(store, "COMPACT");
@@ -110,8 +112,8 @@ fn a_deposed_leader_is_repaired_without_a_copy_unless_a_collection_is_large() {
     }
     ring.mend();
     settle(&ring);
-    // These writes reach the repaired keys only if those keys have the same internal Kvrocks
-    // version as at the leader.
+    // Write to the keys again, to check that the deposed leader has received the leader's internal
+    // Kvrocks version of each key. Replicated writes reach a key only if that version matches.
     for prefix in ["both:", "minority:", "deleted:", "new:"] {
         write_each_type(&ring, leader, prefix, 4);
     }
@@ -160,7 +162,7 @@ fn a_store_resumes_from_its_files_unless_it_has_crashed_as_a_leader() {
         ring.node(rack).get("/ping").is_none()
     });
     let leader = ring.leader();
-    // One entry that needs several write batches.
+    // Write one log entry that is so large that Kvrocks needs several write batches for it.
     let script = "for i = 1, 6 do redis.call('SETRANGE', KEYS[1], 1000000, i) end";
     assert_eq!(
         ring.client(leader).ask(&["EVAL", script, "1", "large"]),

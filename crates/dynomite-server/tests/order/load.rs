@@ -1,5 +1,5 @@
-//! No acknowledged write is lost because of large values, a full store, or a change of the
-//! replication mode.
+//! Tests that no acknowledged write is lost because of large values, a full store, or a change of
+//! the replication mode.
 
 use std::sync::Barrier;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -92,8 +92,8 @@ fn many_reads_of_a_large_value_need_no_copy_and_bounded_memory() {
     assert!(peak < CLIENTS / 2, "an engine had {peak} MiB");
 }
 
-/// The simulation tests check the catch-up time. Here it depends on the machine, and is only
-/// printed.
+/// Tests that a follower catches up on a minute of missed writes without a full copy. The time that
+/// this takes depends on the machine, so it is only printed. The simulation tests check that time.
 #[test]
 fn a_follower_gets_a_minute_of_missed_writes_without_a_copy() {
     let _alone = alone();
@@ -190,8 +190,8 @@ fn a_full_store_refuses_a_write_for_all_racks_or_for_none() {
     }
 }
 
-/// Increments a key that no other client writes, so that the results are exact in a classical ring
-/// too.
+/// Increments a key until `stop` is set, and checks each result. No other client writes that key,
+/// so the results are exact even in a leaderless ring.
 fn count_up(mut client: Connection, key: &str, count: &AtomicUsize, stop: &AtomicBool) {
     while !stop.load(Ordering::Relaxed) {
         for reply in client.pipeline(&[&["INCR", key][..]; 4]).unwrap() {

@@ -1,4 +1,5 @@
-//! Leader-based replication ("one order") of a token's writes.
+//! Tests the leader-based replication ("one order") of a token's writes, with real engines and
+//! stores.
 
 mod race;
 mod repertoire;
@@ -45,7 +46,7 @@ use dynomite_rig::{Datacenters, Node, Ring, Shape, stores};
 
 use crate::{FLUSH, engine};
 
-/// Starts a ring with the first store; `None` on a machine without stores.
+/// Starts a ring with the default store. `None` if no store is installed.
 fn start_ring(shape: Shape) -> Option<Ring> {
     Some(start_ring_with(&stores::first()?, shape))
 }

@@ -1,4 +1,4 @@
-//! Rings whose stores have a module.
+//! Tests rings whose stores have loaded a Redis module.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -14,7 +14,8 @@ use crate::order::each_store::a_newcomer_copies_and_follows;
 use crate::order::restarts::{resume, wait_for_file};
 use crate::order::{start_datacenters, start_ring_with};
 
-/// Calls `check` with each store and the module.
+/// For each store, calls `check` with a script that starts that store with the fake JSON module
+/// loaded.
 fn with_module(check: impl Fn(PathBuf)) {
     let module = TestModule::build();
     for store in stores::each() {
@@ -22,7 +23,8 @@ fn with_module(check: impl Fn(PathBuf)) {
     }
 }
 
-/// The names and versions of the modules, which each store lists in an order of its own.
+/// The names and versions of the loaded modules. It is a set, because stores list their modules in
+/// different orders.
 fn modules(client: &mut Connection) -> BTreeSet<String> {
     let listed = client.ask(&["MODULE", "LIST"]);
     let described = |it: &Reply| format!("{:?}", &it.list()[..4]);
@@ -171,8 +173,8 @@ fn chance_and_the_clock_give_all_replicas_one_value() {
             assert!(!answers.contains('-'), "{answers}");
         }
         both.wait_until_equal();
-        // Restart a follower: a store that reloads its files replays the commands at a later time,
-        // and must get the same data.
+        // Restart a follower, to check that it gets the same data from its files, although it
+        // replays the commands at a later time.
         let ring = &mut both.home;
         let rack = ring.racks_without(ring.leader())[0];
         eventually("the hard state is saved", || ring.facts(rack).resumable);

@@ -1,4 +1,5 @@
-//! A relay in front of Redis or Kvrocks drops or duplicates one reply.
+//! Tests that no client gets another client's answer when a proxy in front of Redis or Kvrocks
+//! drops or duplicates one reply.
 
 use dynomite_rig::{Connection, Reply, Ring, Shape, eventually, stores};
 
@@ -32,8 +33,9 @@ fn clients(ring: &Ring, rack: usize) -> Vec<Connection> {
     (0..CLIENTS).map(|_| ring.client(rack)).collect()
 }
 
-/// At `DC_ONE`, reads use the store connection that all clients share. There, only scripts are
-/// followed by a marker, a request that checks the pairing of replies.
+/// Checks reads at `DC_ONE` while one of the store's replies is delivered `copies` times. These
+/// reads use the store connection that all clients share. There, the engine sends a *marker* only
+/// after scripts. A marker is a request that checks that replies still match their requests.
 fn spoil_reads(ring: &Ring, rack: usize, copies: usize) {
     let mut clients = clients(ring, rack);
     let script = ["EVAL_RO", "return redis.call('GET', KEYS[1])", "1"];
@@ -53,7 +55,9 @@ fn spoil_reads(ring: &Ring, rack: usize, copies: usize) {
     }
 }
 
-/// Every batch for the leader's store has a marker, a request that checks the pairing of replies.
+/// Checks writes while one reply of the leader's store is delivered `copies` times. The engine adds
+/// a *marker* to every batch for that store: a request that checks that replies still match their
+/// requests.
 fn spoil_writes(ring: &Ring, leader: usize, copies: usize) {
     let (other, closed) = ((leader + 1) % 3, closed_connections(ring.node(leader)));
     let mut clients = clients(ring, other);
@@ -65,7 +69,8 @@ fn spoil_writes(ring: &Ring, leader: usize, copies: usize) {
         "{answers:?}"
     );
     assert_eq!(closed_connections(ring.node(leader)), closed + 1);
-    // That replica has dropped out of the order, so the increments are checked at the next leader.
+    // Check the increments under the next leader, because the former leader stops replicating after
+    // it has detected the mismatch.
     assert_ne!(ring.leader_among(&ring.racks_without(leader)), leader);
     let answers = ask_all(&mut clients, &["INCR"]);
     assert!(

@@ -1,9 +1,9 @@
-//! Clients at different nodes race for locks, numbers and jobs. Their answers are then checked
-//! against what a single store could have given.
+//! Lets clients at different nodes race for locks, counters and queued jobs. It then checks that a
+//! single store could have given the same answers.
 //!
-//! A client draws a ticket (a sequence number) and sends one request of each command. Consecutive
-//! tickets compete for one lock. So clients race without a barrier, and a client at a stopped node
-//! blocks nobody.
+//! A client draws a *ticket* (a sequence number), and sends one request of each command for it.
+//! Clients with consecutive tickets compete for the same lock. So clients race without a barrier,
+//! and a client at a stopped node blocks nobody.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,12 +11,13 @@ use std::thread;
 
 use dynomite_rig::{Connection, Reply, Ring, eventually};
 
-/// Increments a version if it is the expected one. Returns whether it did, and the version.
+/// A script that increments a version if it has the expected value. The script returns whether it
+/// did so, and the version.
 const CHECK_AND_SET: &str = "local version = tonumber(redis.call('GET', KEYS[1]) or '0') \
     if version ~= tonumber(ARGV[1]) then return {0, version} end \
     redis.call('SET', KEYS[1], version + 1) return {1, version + 1}";
 
-/// The commands that a client sends for each ticket, in order.
+/// The commands that a client sends in each iteration (for each ticket that it draws), in order.
 const COMMANDS: [&str; 9] = [
     "SET NX",
     "INCR",
@@ -29,7 +30,7 @@ const COMMANDS: [&str; 9] = [
     "EVAL",
 ];
 
-/// Something that happens to the ring in the middle of a race.
+/// A fault or other event that the test injects into the ring in the middle of a race.
 pub type Step<'a> = &'a dyn Fn();
 
 pub struct Race<'a> {
@@ -41,11 +42,13 @@ pub struct Race<'a> {
     tickets: usize,
 }
 
-/// The requests of one ticket.
+/// One iteration of a racing client: its ticket (a sequence number), the client's rack, and the
+/// replies that it got.
 struct Turn {
     ticket: usize,
     rack: usize,
-    /// One reply for each of [`COMMANDS`]. After an error the request may have been executed.
+    /// One reply for each of [`COMMANDS`]. If a reply is an error, the request may still have been
+    /// executed.
     replies: Vec<Reply>,
 }
 
@@ -68,8 +71,9 @@ impl<'a> Race<'a> {
         }
     }
 
-    /// Runs the race. Asserts that it has no fault, that all stores are equal afterwards, and that
-    /// only clients in the `troubled` racks got errors.
+    /// Runs the race between the clients. Asserts that a single store could have given their
+    /// answers, that all stores are equal afterwards, and that only clients in the `troubled` racks
+    /// got errors.
     #[track_caller]
     pub fn assert_fair(&self, steps: &[Step], troubled: &[usize]) {
         let turns = self.play(steps);
@@ -81,7 +85,7 @@ impl<'a> Race<'a> {
         assert_eq!(outcome.errors, BTreeSet::new(), "errors of {}", self.name);
     }
 
-    /// Runs the race in a ring that may end with different stores.
+    /// Runs the race and returns its outcome, without requiring the stores to be equal afterwards.
     pub fn run(&self) -> Outcome {
         self.judge(&self.play(&[]))
     }
@@ -94,7 +98,8 @@ impl<'a> Race<'a> {
         self.key(&format!("lock:{}", ticket / self.clients.len()))
     }
 
-    /// There are more jobs than tickets, so that every pop finds a job.
+    /// The jobs with which the queues are filled. There are more jobs than the clients will pop, so
+    /// that every pop finds a job.
     fn jobs(&self) -> Vec<String> {
         (0..self.tickets + 10).map(|job| job.to_string()).collect()
     }
@@ -102,7 +107,8 @@ impl<'a> Race<'a> {
     fn fill(&self) {
         let jobs = self.jobs();
         let mut client = self.ring.client(self.clients[0]);
-        // A job is its own score, so `ZADD` takes it twice.
+        // The number says how often each job is repeated in the request. `ZADD` needs it twice, as
+        // the score and as the member.
         let collections = [
             ("RPUSH", "list", 1),
             ("RPUSH", "from", 1),
@@ -118,8 +124,9 @@ impl<'a> Race<'a> {
         self.ring.wait_until_equal();
     }
 
-    /// The steps divide the tickets into equal parts. Clients keep sending during a step, but they
-    /// leave tickets for the time after it.
+    /// Runs the clients, and injects the `steps` at equal intervals. The clients keep sending
+    /// during a step. But they may draw only a limited number of tickets (iterations), so that some
+    /// remain for after the step.
     fn play(&self, steps: &[Step]) -> Vec<Turn> {
         self.fill();
         let part = self.tickets / (steps.len() + 1);
@@ -181,7 +188,8 @@ impl<'a> Race<'a> {
         outcome
     }
 
-    /// Compares the answers to one command with each other, and with the data of a store.
+    /// Counts the answers to one command that a single store could not have given. It compares the
+    /// answers with each other, and with the data in a store.
     fn faults(&self, command: &str, answers: &Answers) -> usize {
         let mut store = self.ring.store(self.ring.racks()[0]);
         let mut read = |command: &str, what: &str, rest: &[&str]| {
@@ -203,7 +211,8 @@ impl<'a> Race<'a> {
             "SET NX" => self.lock_faults(answers),
             "INCR" => counted(&texts(), read("GET", "number", &[])),
             "GETSET" => {
-                // Each value is replaced once or is the last. The first value is nil.
+                // Each written value must be returned by exactly one `GETSET`, or be the final
+                // value. The initial value is nil.
                 let written = answers.known.iter().map(|(ticket, _)| ticket.to_string());
                 let written: Vec<String> = written.chain([String::new()]).collect();
                 let seen = [texts(), vec![read("GET", "register", &[]).text()]].concat();
@@ -253,14 +262,15 @@ impl<'a> Race<'a> {
     }
 }
 
-/// The answers to one command, by ticket.
+/// The answers to one command, each with the ticket (sequence number) of its request. `unknown`
+/// lists the tickets whose requests have an unknown outcome.
 #[derive(Default)]
 struct Answers<'a> {
     known: Vec<(usize, &'a Reply)>,
     unknown: Vec<usize>,
 }
 
-/// One client. It stops when its connection breaks.
+/// Runs one racing client, until `draw` gives it no more tickets or its connection breaks.
 fn take_turns(
     mut client: Connection,
     rack: usize,
@@ -312,8 +322,9 @@ fn take_turns(
     turns
 }
 
-/// Counts the faults in `found`, which should have each of `wanted` exactly once. Requests with an
-/// unknown outcome excuse some missing values and some unexpected values, but never a duplicate.
+/// Counts how far `found` is from having each value of `wanted` exactly once. Up to `may_miss`
+/// missing values and `may_add` unexpected values are excused, because some requests have an
+/// unknown outcome. A duplicate is never excused.
 fn mismatches(wanted: &[String], found: &[String], may_miss: usize, may_add: usize) -> usize {
     let all = wanted.len() + found.len();
     let wanted: BTreeSet<&String> = wanted.iter().collect();

@@ -1,4 +1,4 @@
-//! Locks, counters and queues are correct across racks, with and without failures.
+//! Tests that locks, counters and queues are correct across racks, with and without failures.
 
 use std::thread;
 
@@ -25,7 +25,8 @@ fn races_are_fair_while_nothing_fails() {
     }
 }
 
-/// Shows that the other tests can fail.
+/// Tests that the racing clients do get wrong answers in a leaderless ring. That shows that the
+/// checks of the other tests can fail.
 #[test]
 fn the_same_races_have_faults_in_a_classical_ring() {
     let Some(ring) = start_ring(Shape::TWO_AT_ONE.classical()) else {
@@ -36,7 +37,8 @@ fn the_same_races_have_faults_in_a_classical_ring() {
     assert!(!outcome.faults.is_empty());
 }
 
-/// Shows that the checks of a race have no false positives.
+/// Tests that the racing clients get no wrong answers if they all use one store. That shows that
+/// the checks have no false positives.
 #[test]
 fn the_same_races_have_no_fault_in_one_store() {
     let Some(ring) = start_ring(Shape::TWO_AT_ONE.classical()) else {
@@ -106,7 +108,7 @@ fn races_are_fair_when_racks_are_cut_apart() {
     };
     Race::new(&ring, "isolated", &ring.racks(), 6).assert_fair(&[&isolate, &mend], &[leader]);
 
-    // The third rack still reaches both.
+    // Partition the leader from one follower only, so that the third rack still reaches both.
     let leader = ring.leader();
     let follower = ring.racks_without(leader)[0];
     let cut = || ring.cut(leader, follower);

@@ -1,4 +1,4 @@
-//! Follower reads: quorum reads that a follower answers from its own store.
+//! Tests follower reads, which are quorum reads that a follower answers from its own store.
 
 use dynomite_rig::{Connection, Reply, Ring, Shape, eventually, stores};
 
@@ -8,7 +8,8 @@ fn in_rack(ring: &Ring, node: usize) -> u64 {
     ring.node(node).metric("order_rack_reads_total").unwrap()
 }
 
-/// Returns a follower that reads its own store, and a client of it.
+/// Waits until a follower answers quorum reads from its own store. Returns that follower, and a
+/// client of it.
 fn reading_follower(ring: &Ring) -> (usize, Connection) {
     let follower = ring.racks_without(ring.leader())[0];
     let mut client = ring.client(follower);
@@ -61,7 +62,7 @@ fn the_leader_counts_the_reads_of_its_followers_for_eviction() {
     let (follower, mut client) = reading_follower(&ring);
     let mut store = ring.store(ring.leader());
     let mut frequency = || store.ask_text("OBJECT FREQ k")[1..].parse::<u64>().unwrap();
-    // The engine reads the policy within a second.
+    // Retry, because the engine needs up to a second to notice the new eviction policy.
     eventually("each read counts once", || {
         client.expect("DEL k; SET k v", ":1; +OK");
         let before = (frequency(), in_rack(&ring, follower));

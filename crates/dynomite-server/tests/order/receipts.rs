@@ -1,4 +1,5 @@
-//! Followers that answer a write before their stores have executed it.
+//! Tests followers that acknowledge a write as soon as they receive it, before their stores have
+//! executed it.
 
 use std::time::Instant;
 
@@ -9,8 +10,8 @@ use crate::PROGRAM;
 use crate::order::restarts::{resume, wait_for_file};
 use crate::order::start_ring_with;
 
-/// Sends a run of writes that cannot fail. After that, a follower acknowledges entries on receipt,
-/// before its store has executed them.
+/// Sends a series of writes that cannot fail. After such a series, a follower acknowledges log
+/// entries as soon as it receives them, before its store has executed them.
 fn write_a_run(client: &mut Connection) {
     for _ in 0..24 {
         client.expect("SET k old", "+OK");
@@ -62,7 +63,7 @@ fn a_store_that_syncs_each_write_has_it_before_the_answer() {
     ring.configure_stores("appendfsync", "always");
     let follower = ring.racks_without(ring.leader())[0];
     let (mut client, mut store) = (ring.client(follower), ring.store(follower));
-    // The engine reads the setting within a second.
+    // Retry, because the engine needs up to a second to notice the new `appendfsync` setting.
     eventually("the follower answers only after its store", || {
         (0..100).all(|it| {
             let value = it.to_string();
@@ -81,7 +82,8 @@ fn a_write_survives_the_store_that_never_executed_it() {
     let follower = ring.racks_without(ring.leader())[0];
     let (mut client, store) = (ring.client(follower), ring.store_pid(follower));
     eventually("the hard state is saved", || ring.facts(follower).resumable);
-    // The answer must be fast, because a failover to another rack would answer only after a second.
+    // Require a fast answer, to show that this follower has answered itself. After a failover to
+    // another rack, the answer would take a second.
     eventually("the follower answers beside its frozen store", || {
         kill_process(store, Signal::CONT).unwrap();
         ring.wait_until_in_sync();

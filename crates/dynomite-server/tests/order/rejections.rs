@@ -1,4 +1,4 @@
-//! A follower's store rejects a command that its leader has replicated.
+//! Tests what happens when a follower's store rejects a command that its leader has replicated.
 
 use std::time::Duration;
 
@@ -22,8 +22,9 @@ fn rejections(ring: &Ring, rack: usize) -> Rejections {
     *ring.facts(rack).rejections.unwrap_or_default()
 }
 
-/// Polls the store directly at its port. While the store's relay is cut, the store still gets
-/// entries, but its engine does not learn of a rejection.
+/// Waits until a rack's store has rejected a replicated command. It polls the store's TCP port,
+/// because the test has blocked the proxy in front of the store's socket. Meanwhile the store still
+/// gets log entries, but its engine does not learn of the rejection.
 fn wait_for_rejection(ring: &Ring, rack: usize) {
     let mut store = Connection::to(ring.members()[rack].store.address()).unwrap();
     eventually("the store rejects the push", || {
@@ -45,7 +46,8 @@ fn a_rejected_effect_costs_only_its_keys() {
                     ring.client(rack).ask(&["RPUSH", &key, "x"]),
                     Reply::Number(1)
                 );
-                // No store acknowledges an entry before it has the entry's value.
+                // The follower's store must already have the right value, because a store that has
+                // rejected a write does not acknowledge it until the key is repaired.
                 assert_eq!(ring.store(rack).ask(&["LINDEX", &key, "0"]), Reply::of("x"));
             }
         });
@@ -66,7 +68,8 @@ fn a_rejected_effect_costs_only_its_keys() {
         assert!(found.repaired >= 10 && found.copied == 0, "{found:?}");
         assert!(found.commands.iter().any(|it| it == "RPUSH"), "{found:?}");
 
-        // After a repair, a store can resume from its files again.
+        // Check that a store whose keys were repaired can restart from its own files, without a
+        // full copy.
         eventually("the hard state is saved", || ring.facts(rack).resumable);
         ring.client(rack).ask(&["INCR", "n"]);
         wait_for_file(&ring, rack);
@@ -131,7 +134,7 @@ fn followers_go_on_with_every_acknowledged_value_if_the_leader_dies_before_the_r
         ring.wait_until_in_sync();
         let leader = ring.leader();
         let followers = ring.racks_without(leader);
-        // Only the leader's store accepts the push.
+        // Delete the key only in the leader's store, so that only that store accepts the push.
         ring.store(leader).expect(
             "EVAL redis.set_repl(redis.REPL_NONE)~return~redis.call('DEL','text') 0",
             ":1",
@@ -229,7 +232,8 @@ fn a_store_is_copied_if_the_keys_around_a_rejected_effect_are_unknown() {
     };
     let leader = ring.leader();
     spoil(&ring, &ring.racks_without(leader), "list");
-    // No client can write to this database of the store.
+    // Also write to an internal database of the store, which no client can reach. The followers
+    // must then need a full copy, instead of a repair of single keys.
     databases::write(
         ring.store(leader),
         "MULTI; RPUSH list x; SELECT 2; SET a 1; EXEC",

@@ -1,5 +1,5 @@
-//! A deposed leader is repaired with the new leader's values for the keys of its unreplicated
-//! writes. All clients wait for that repair.
+//! Tests the repair of a deposed leader: each key that its unreplicated writes have changed gets
+//! the new leader's value. All clients wait during that repair.
 
 use dynomite_rig::{Ring, Shape, eventually};
 
@@ -7,7 +7,7 @@ use crate::clients::blocking::calls_at;
 use crate::order::start_ring;
 
 /// Creates a set of more than 16 MiB, changes it only at the leader, and deposes that leader.
-/// Returns both leaders.
+/// Returns the deposed leader and the new leader.
 fn diverge(ring: &Ring) -> (usize, usize) {
     const FILL: &str = "EVAL for~i=1,1000~do~redis.call('SADD',KEYS[1],ARGV[1]..i..string.rep('x',1000))~end 1 large";
     let deposed = ring.leader();

@@ -1,22 +1,24 @@
-//! Every write command, and the reads with large answers, for keys of any size.
+//! Lists test cases for every write command, and for the reads with large answers. The cases work
+//! with keys of any size.
 
 use dynomite_rig::{Connection, Reply};
 
-/// The requests for one type of key.
+/// The test cases for one type of key, and the code that creates such a key.
 pub struct Repertoire {
     /// Lua that adds element `i` to `KEYS[1]`.
     add: &'static str,
-    /// Cases, with `;` between them and `,` between their requests. Each case starts with the key
-    /// `original`, a copy `a` of it, and no key `b`. `#` stands for 90% of the size, and `...` for
-    /// as many new numbers as fit.
+    /// The test cases, with `;` between cases and `,` between their requests. Each case starts with
+    /// the key `original`, a copy `a` of it, and no key `b`. `#` stands for 90% of the key's number
+    /// of elements, and `...` for about as many new numbers as the key has elements.
     cases: &'static str,
 }
 
 pub const REPERTOIRES: [Repertoire; 9] = [
     Repertoire {
         add: "redis.call('APPEND', KEYS[1], 'twenty bytes of text')",
-        // `MGET` has 32 keys, so that it is too large for a follower read. A follower could
-        // otherwise start it, and then pass it on because its store is unresponsive.
+        // `MGET` has 32 keys, so that it is too large for a follower to answer from its own store.
+        // Otherwise it could run on two stores: a follower could start it, find its store
+        // unresponsive, and pass it on to the leader.
         cases: "MGET a a a a a a a a b b b b b b b b b b b b b b b b b b b b b b b b; \
             APPEND a x; BITFIELD a INCRBY u8 # 1; BITOP XOR b a original; \
             DECR b; DECRBY b 2; GETDEL a; GETEX a EX 9000; GETSET a x; INCR b; INCRBY b 2; \
@@ -90,7 +92,7 @@ impl Repertoire {
         self.cases.split("; ")
     }
 
-    /// Creates the key `original`, in one heavy request.
+    /// Creates the key `original` with `size` elements, in one expensive request.
     pub fn fill(&self, client: &mut Connection, size: usize) {
         client.ask(&["UNLINK", "original", "a", "b"]).text();
         let script = format!("for i = 1, {size} do {} end", self.add);
@@ -98,13 +100,14 @@ impl Repertoire {
     }
 }
 
-/// Resets the keys `a` and `b` for a case.
+/// Resets the keys for a test case: `a` becomes a copy of `original`, and `b` is deleted.
 pub fn prepare(client: &mut Connection) {
     client.ask(&["DEL", "a", "b"]).text();
     assert_eq!(client.ask(&["COPY", "original", "a"]), Reply::Number(1));
 }
 
-/// Sends one request of a case. It may fail only if the leader's store does not have the command.
+/// Sends one request of a test case, with its placeholders replaced. It may fail only if the
+/// leader's store does not have the command.
 pub fn play(client: &mut Connection, request: &str, size: usize) -> Reply {
     let most = (size * 9 / 10).to_string();
     let mut text = request
@@ -122,7 +125,7 @@ pub fn play(client: &mut Connection, request: &str, size: usize) -> Reply {
     reply
 }
 
-/// The write commands that an engine lists, and that no case has.
+/// The write commands that the engine knows, but that no test case uses.
 pub fn missing_writes(client: &mut Connection) -> Vec<String> {
     let is_played = |name: &str| {
         let mut words = REPERTOIRES
@@ -130,7 +133,8 @@ pub fn missing_writes(client: &mut Connection) -> Vec<String> {
             .flat_map(|it| it.cases.split([' ', '\'']));
         words.any(|word| word.eq_ignore_ascii_case(name))
     };
-    // Inside a transaction, the engine answers `COMMAND` from its own table.
+    // Send `COMMAND` inside a transaction, because there the engine answers from its own command
+    // table.
     let answers = client
         .pipeline(&[&["MULTI"], &["COMMAND"], &["EXEC"]])
         .unwrap();
@@ -138,7 +142,7 @@ pub fn missing_writes(client: &mut Connection) -> Vec<String> {
     let writes = commands.list().iter().map(Reply::list);
     let writes = writes.filter(|it| it[2].list().contains(&Reply::of("write")));
     let mut names: Vec<String> = writes.map(|it| it[0].text()).collect();
-    // The tested stores have no modules.
+    // Ignore the JSON commands, because the tested stores have no modules.
     names.retain(|name| !is_played(name) && !name.starts_with("json."));
     names.sort();
     names

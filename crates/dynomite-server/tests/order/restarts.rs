@@ -1,4 +1,5 @@
-//! A follower resumes from the files of each real store, wherever those files are truncated.
+//! Tests that a restarted follower catches up from its own files without a full copy, wherever
+//! those files are truncated. It runs with each real store.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -9,7 +10,8 @@ use rustix::process::Signal;
 
 use crate::order::{start_ring, start_ring_with};
 
-/// Writes whose result shows if any is applied twice or missed. Some are transactions.
+/// Sends writes whose result shows whether any of them was applied twice or missed. Some are
+/// transactions.
 fn write(ring: &Ring, rack: usize, rounds: usize) {
     let mut client = ring.client(rack);
     let script = "redis.call('INCR', KEYS[1]) return redis.call('INCR', KEYS[1])";
@@ -31,7 +33,8 @@ fn write(ring: &Ring, rack: usize, rounds: usize) {
     }
 }
 
-/// Does the sidecar's part for a node that has started again.
+/// Tells a restarted node to catch up from its own files, as its sidecar would. Then waits until
+/// all replicas are equal.
 pub fn resume(ring: &Ring, rack: usize) -> Result<(), String> {
     resume_alone(ring, rack)?;
     ring.leader();
@@ -101,8 +104,8 @@ fn a_follower_resumes_wherever_its_append_only_file_ends() {
                 "{} without {lost} bytes",
                 program.display()
             );
-            // Rewrite the file. There is no sidecar to truncate it, so it still has the start of
-            // the torn transaction.
+            // Make the store rewrite its append-only file, which still ends with the start of the
+            // torn transaction. A sidecar would truncate that file, but this test has no sidecar.
             let mut store = ring.store(rack);
             store.ask(&["BGREWRITEAOF"]);
             eventually("the file is new", || {
@@ -134,8 +137,8 @@ fn a_long_absence_with_evictions_is_made_up_from_the_backlog() {
         ring.node(rack).get("/ping").is_none()
     });
     let leader = ring.leader();
-    // Write more than the in-memory log holds. The first value is too large to be applied in a
-    // transaction.
+    // Write more than the engine's in-memory log holds. The first value is so large that a follower
+    // cannot apply it in a transaction.
     for key in 0..100 {
         let value = "v".repeat(if key == 0 { 6 << 20 } else { 1 << 20 });
         assert_eq!(

@@ -1,5 +1,5 @@
-//! Reads that a store runs in background threads. The `VSIM` of the test module blocks until the
-//! test releases it.
+//! Tests reads that a store runs in background threads, such as vector searches. The `VSIM` of the
+//! fake module blocks until the test releases it.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -76,7 +76,8 @@ fn a_search_shows_no_write_that_the_ring_gives_up() {
         let mut searcher = begin(&ring, (deposed, deposed), "VSIM k", 1);
         ring.isolate(deposed);
         writer.send_text("JSON.SET k $ uncommitted");
-        // A leader that has noticed its isolation executes nothing, and refuses the write.
+        // Also accept that the write is refused, because a leader that has noticed its isolation
+        // executes nothing.
         let mut store = ring.store(deposed);
         eventually("the write is executed or refused", || {
             store.ask_text("JSON.GET k") == "\"uncommitted\"" || !ring.facts(deposed).majority
@@ -109,8 +110,8 @@ fn a_store_keeps_its_lead_while_its_main_thread_waits_for_a_search() {
     let _alone = alone();
     with_searches(|program| {
         let ring = start_ring_with(program, Shape::THREE_AT_QUORUM);
-        // Shorten the request timeout, because a new leader stays leader for one timeout, even if
-        // its store is unresponsive.
+        // Shorten the request timeout, to speed up the failover. A new leader stays leader for one
+        // request timeout, even if its store is unresponsive.
         for rack in ring.racks() {
             ring.node(rack).get("/set_timeout/1000").unwrap();
         }

@@ -1,4 +1,4 @@
-//! When a network partition at `DC_ONE` heals, every write without a conflict is kept.
+//! Tests that when a network partition at `DC_ONE` heals, every write without a conflict is kept.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use dynomite_rig::{Reply, Ring, Shape, TOKEN, eventually, stores};
 
 use crate::order::{start_ring, start_ring_with};
 
-/// Heals the partition, and waits until the logs are merged.
+/// Heals the partition, and waits until all replicas have the same log and the same data.
 fn heal(ring: &Ring) {
     ring.mend();
     ring.leader();
@@ -21,9 +21,10 @@ fn assert_no_loss_is_recorded(ring: &Ring) {
     }
 }
 
-/// The first request is delayed on its way to the leader. The follower executes it alone, and the
-/// leader executes it after the partition, with a higher stream id than all entries of the
-/// follower.
+/// Tests that a stream keeps its entries when an `XADD` is executed on both sides of a partition.
+/// The first request is delayed on its way to the leader, so the follower executes it alone. The
+/// leader executes it after the partition, with a higher stream id than all of the follower's
+/// entries.
 #[test]
 fn a_stream_keeps_its_entries_when_the_leader_executes_the_first_request_late() {
     let Some(ring) = start_ring(Shape::THREE_AT_ONE.relayed()) else {
@@ -35,8 +36,8 @@ fn a_stream_keeps_its_entries_when_the_leader_executes_the_first_request_late() 
     client.expect("SET other 1", "+OK");
     ring.wait_until_in_sync();
 
-    // Delay the link instead of cutting it. A relay that is restored after a cut delivers all bytes
-    // at once, and the leader then drops the request without executing it.
+    // Delay the traffic instead of blocking it. After a block, the test proxy would deliver all
+    // bytes at once, and the leader would then drop the request without executing it.
     ring.delay(follower, Duration::from_millis(2500));
     let add = |number: u8| client.ask(&["XADD", "k", "*", "n", &number.to_string()]);
     let told: Vec<String> = (0..=20).map(add).map(|id| id.text()).collect();
@@ -83,7 +84,7 @@ fn a_list_keeps_the_elements_that_two_racks_of_a_minority_have_pushed_in_turn() 
     assert_no_loss_is_recorded(&ring);
 }
 
-/// Requests that are not idempotent: each has a different effect each time.
+/// Requests that have a different effect each time they are executed.
 const UNREPEATABLE: [&[&str]; 4] = [
     &["XADD", "stream", "*", "n", "1"],
     &["SPOP", "set", "20"],

@@ -11,8 +11,9 @@ use crate::engine;
 use crate::hunt::{Case, Disturbance, Ground, stores_since};
 use crate::order::start_ring_with;
 
-/// A follower gets the writes late, a follower takes over, and the former leader loads its files.
-/// All three stores must then be equal, and give these answers. Short TTLs expire at each ` | `.
+/// Checks that the stores end up equal after `writes`, and give these `answers` to `reads`.
+/// Meanwhile one follower lags, a follower becomes the leader, and the former leader restarts from
+/// its files. Short TTLs expire at each ` | ` in `writes`.
 fn check(programs: &[PathBuf], writes: &str, reads: &str, answers: &str) {
     for program in programs {
         let mut ground = Ground::new(engine(), program);
@@ -152,7 +153,8 @@ fn a_range_of_names_is_the_same_in_all_replicas() {
 fn a_changed_vector_reaches_the_followers() {
     const CALL: &str = "return~redis.call('VADD',KEYS[1],'VALUES',1,ARGV[1],'e','NOQUANT')";
     for program in stores_since(Redis, (8, 0)) {
-        // With two tokens, the engine also adds its check of keys to scripts.
+        // Also test a ring of two tokens, because there the engine adds a check of keys to each
+        // script.
         for shape in [Shape::TWO_AT_ONE, Shape::new(2, &[1, u32::MAX])] {
             let ring = start_ring_with(&program, shape);
             let mut client = ring.client(0);
@@ -388,8 +390,9 @@ fn corrected_writes_count_once_while_leaders_hand_over() {
     }
 }
 
-/// The leader is killed right after the acknowledged entry, so the workaround must be part of that
-/// same entry.
+/// Tests that acknowledged hash fields and stream deliveries survive the leader's death. The leader
+/// is killed right after the acknowledgement, so the workaround for the store's bug must be in the
+/// same log entry as the write.
 #[test]
 fn acknowledged_fields_and_deliveries_survive_a_killed_leader() {
     for program in [stores_since(Redis, (7, 4)), stores_since(Valkey, (9, 0))].concat() {

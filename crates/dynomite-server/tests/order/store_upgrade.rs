@@ -1,4 +1,4 @@
-//! Rings with stores of two releases.
+//! Tests rings whose stores have two different releases, as during an upgrade.
 
 use dynomite_rig::{Reply, Ring, Shape, eventually, stores};
 
@@ -16,16 +16,16 @@ fn older_ring(shape: Shape) -> Option<Ring> {
     Some(start_ring_with(&older, shape))
 }
 
-/// Upgrades a rack's store. No client writes during the copy, because there is no sidecar to stop
-/// the copy at the right write (the cut).
+/// Replaces a rack's store with the newer release, and warms it up. No client may write meanwhile,
+/// because this test has no sidecar to stop the copy at the right offset.
 fn upgrade(ring: &mut Ring, rack: usize) {
     ring.replace(rack, &stores::release(NEWER).unwrap());
     let donor = ring.leader_among(&ring.racks_without(rack));
     a_newcomer_copies_and_follows(ring, rack, donor);
 }
 
-/// Sends every write command, and keeps the result of each case under a key of its own. `halfway`
-/// happens in the middle. Returns the kept keys.
+/// Sends every write command, and keeps the result of each test case under its own key. Calls
+/// `halfway` in the middle. Returns the names of the kept keys.
 fn write_everything(ring: &Ring, racks: &[usize], round: &str, halfway: impl Fn()) -> Vec<String> {
     let mut kept = Vec::new();
     beside_counters(ring, racks, || {
@@ -105,7 +105,8 @@ fn an_older_store_leaves_the_order_only_for_a_value_that_it_cannot_hold() {
         ring.mend();
         reply
     };
-    // The leader replicates this as a command that the older store does not have.
+    // Try `HINCRBYFLOAT`, which the newer leader replicates as a command that the older store does
+    // not have.
     let sum = write_without_it(&["HINCRBYFLOAT", "h", "f", "2.5"]);
     assert_eq!(sum, Reply::of("2.5"));
     ring.wait_until_in_sync();

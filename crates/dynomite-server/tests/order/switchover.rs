@@ -1,4 +1,4 @@
-//! Two datacenters under a steady load.
+//! Tests two linked datacenters under a steady load.
 
 use std::thread;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::order::{start_datacenters, start_ring_with};
 const RATE: u32 = 300;
 const LOAD_DURATION: Duration = Duration::from_millis(200);
 
-/// No write of the load may fail.
+/// Writes to the ring at a fixed rate for `LOAD_DURATION`, and asserts that no write fails.
 pub fn write_steadily(ring: &Ring, writes: Writes) {
     let load = Load::of(ring, RATE, writes);
     thread::sleep(LOAD_DURATION);

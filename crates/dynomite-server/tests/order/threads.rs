@@ -1,4 +1,4 @@
-//! Several threads serve the clients of one node.
+//! Tests an engine that serves its clients on several threads.
 
 use std::thread;
 
@@ -24,7 +24,7 @@ fn threads_share_the_work_and_every_client_gets_its_answers_in_order() {
             let mut connection = ring.client(client % 3);
             scope.spawn(move || {
                 let key = format!("list:{client}");
-                // The largest answers fill the socket.
+                // Vary the size, so that the largest answers fill the socket's send buffer.
                 let filler = "x".repeat([1, 1_000, 1, 50_000][client % 4]);
                 for round in 0..10 {
                     let values: Vec<_> =

@@ -1,4 +1,4 @@
-//! TLS in a ring with one order.
+//! Tests TLS in a ring with leader-based replication.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -60,13 +60,14 @@ fn an_idle_tls_client_takes_little_memory() {
     let ca = Authority::new("ca");
     ring.secure(&file("optional", &ca, false));
     let node = ring.node(0);
-    // Warm up first, because the first handshakes page in code, which would count as memory.
+    // Connect a few clients before measuring, because the first handshakes page in code, which
+    // would count as memory.
     idle_kibibytes(node.pid(), node.clients, &ca, 5);
     let each = idle_kibibytes(node.pid(), node.clients, &ca, 100);
     assert!(each <= 30.0, "{each} KiB for each client");
 }
 
-/// The memory of one client that is idle after one request.
+/// Measures how many KiB the engine uses for each TLS client that is idle after one request.
 fn idle_kibibytes(process: Pid, address: SocketAddr, ca: &Authority, clients: usize) -> f64 {
     let before = usage::kibibytes(process, "VmRSS");
     let connect = |_| {

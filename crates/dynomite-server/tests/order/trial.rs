@@ -1,5 +1,5 @@
-//! A test ring with real sidecars and simulated failing disks. It runs under load, and records the
-//! acknowledged writes.
+//! Runs a test ring with real sidecars and simulated disks that can fail. It writes to the ring
+//! continuously, and records which writes were acknowledged.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -19,7 +19,8 @@ const WRITE_INTERVAL: Duration = Duration::from_millis(50);
 
 type Acknowledged = Mutex<BTreeSet<String>>;
 
-/// A ring, and the items whose writes it has acknowledged.
+/// A test ring, and the unique items whose writes it has acknowledged. Tests check that these items
+/// survive a fault.
 pub(super) struct Trial {
     acknowledged: Arc<Acknowledged>,
     pub(super) ring: SidecarRing,
@@ -33,7 +34,7 @@ impl Trial {
         Self::on_volumes(store, is_durable, None)
     }
 
-    /// With `mebibytes`, each node has its own volume of that size.
+    /// Starts the test ring. With `mebibytes`, each node has its own volume of that size.
     pub(super) fn on_volumes(
         store: &Path,
         is_durable: bool,
@@ -43,8 +44,8 @@ impl Trial {
         let programs = SidecarRing::programs(PROGRAM, store.to_owned())?;
         let ring = SidecarRing::on_disks(programs, mebibytes, |it| {
             it.log.is_durable = is_durable;
-            // Use a short request timeout: after a power cut, a ring waits this long, so that no
-            // old request can still arrive.
+            // Use a short request timeout, to speed up the test. After a power cut, a ring waits
+            // for one request timeout, so that no old request can still arrive.
             it.engine.timeout_ms = 1000;
             it.engine
                 .settings
@@ -66,7 +67,8 @@ impl Trial {
         Some(trial)
     }
 
-    /// A client of each node writes through all faults, until the trial or the load ends.
+    /// Starts a client at each node. The clients keep writing through all faults, until the load is
+    /// stopped or `self` is dropped.
     pub(super) fn begin_load(&mut self) {
         self.loads += 1;
         for node in ALL {
@@ -88,8 +90,8 @@ impl Trial {
         Some(findings.find(|it| it.reason == reason)?.message.clone())
     }
 
-    /// Waits until these nodes have a finding with this reason, and returns the first node's
-    /// message.
+    /// Waits until each of these nodes reports a problem (a finding) with this reason. Returns the
+    /// first node's message.
     pub(super) fn wait_for_finding(&mut self, nodes: &[usize], reason: &str) -> String {
         self.ring.wait_until(reason, |ring| {
             nodes
@@ -99,8 +101,8 @@ impl Trial {
         Self::finding(&self.ring, nodes[0], reason).unwrap()
     }
 
-    /// Waits until all nodes count for a quorum, and no node has reported a problem with its volume
-    /// or its files for long enough that a sidecar would have noticed one.
+    /// Waits until all nodes count towards a quorum, and report no problem with their volumes or
+    /// files. That must last long enough for a sidecar to have noticed any problem.
     pub(super) fn wait_until_healthy(&mut self) {
         let mut calm_rounds = 0;
         self.by_role();
@@ -118,8 +120,9 @@ impl Trial {
         });
     }
 
-    /// Waits until the records on these nodes' volumes have the leader's last entry. They are saved once a second,
-    /// so applied positions and backlogs have that entry too.
+    /// Waits until the sidecars of these nodes have saved the leader's last log position in
+    /// `record.json`, and for a while longer. That file is saved only once a second, so by then the
+    /// stores and the replication backlogs have the last entry too.
     pub(super) fn wait_until_at_rest(&mut self, leader: usize, nodes: &[usize]) {
         let mut rounds = 0;
         self.ring.wait_until("the nodes are at rest", |ring| {
@@ -145,7 +148,9 @@ impl Trial {
         }
     }
 
-    /// Stops the load and all nodes, in a way in which the ring promises to lose nothing.
+    /// Stops the load and all nodes, as harshly as the ring can survive without losing a write. A
+    /// durable ring gets a power cut. Any other ring is killed after its stores have written their
+    /// files.
     pub(super) fn stop(&mut self) {
         if self.is_durable {
             self.cut_power(&ALL, Tail::Zeros);
@@ -174,11 +179,11 @@ impl Trial {
         log.contains("removed holes") || dir.join("data/set-aside").exists()
     }
 
-    /// Starts a rewrite of the stores' files. After the first rewrite, a store writes to a file
-    /// that it has not opened in append mode.
+    /// Makes the stores start to rewrite their files. That is worth testing, because after its
+    /// first rewrite, a store writes to a file that it has not opened in append mode.
     pub(super) fn begin_rewrites(&self, nodes: &[usize]) {
         for mut store in nodes.iter().filter_map(|it| self.ring.try_store(*it)) {
-            // Kvrocks has only the second command.
+            // Fall back to `COMPACT`, because Kvrocks has no `BGREWRITEAOF`.
             let _ = try_ask(&mut store, &["BGREWRITEAOF"])
                 .or_else(|| try_ask(&mut store, &["COMPACT"]));
         }
@@ -203,8 +208,8 @@ impl Trial {
         Disk::of(self.ring.node(node))
     }
 
-    /// Waits until more writes are acknowledged. Some of them start after this call, because each
-    /// client has only one write in flight.
+    /// Waits until more writes are acknowledged. It waits for more writes than there are clients,
+    /// so at least some of these writes have started after this call.
     pub(super) fn wait_for_writes(&mut self) {
         let count = || self.acknowledged.lock().unwrap().len();
         let enough = count() + 2 * ALL.len();
@@ -232,7 +237,7 @@ impl Trial {
         }
     }
 
-    /// Waits for an answer other than an error.
+    /// Repeats the request at a node until the answer is not an error, and returns that answer.
     pub(super) fn ask(&mut self, node: usize, request: &[&str]) -> Reply {
         let mut reply = None;
         self.ring.wait_until("the node answers", |ring| {
@@ -278,7 +283,7 @@ impl Trial {
     }
 }
 
-/// Seeded choices, by `SplitMix64`.
+/// A seeded random number generator, which uses the `SplitMix64` algorithm.
 pub(super) struct Random(pub(super) u64);
 
 impl Random {

@@ -1,4 +1,5 @@
-//! Keys are transferred from a newer store to an older store, in moves and in repairs.
+//! Tests that keys can be transferred from a newer store release to an older one. That happens in a
+//! rescale, and when a deposed leader gets the new leader's values.
 
 use std::time::{Duration, Instant};
 
@@ -23,7 +24,8 @@ pub fn fill_all(client: &mut Connection, sizes: &[usize]) -> Vec<String> {
         HSET pairs a -1 007 4096; ZADD scores 0.1 a -inf b 1e300 c 3 4; PFADD visitors a b; \
         RPUSH mixed -4096 8388607 -9223372036854775808; RPUSH long a ~ b; \
         XGROUP CREATE unused g 5-5 MKSTREAM";
-    // With its listpack header, this element has a length that releases encode differently.
+    // Use an element of 16,378 bytes, because releases encode the length of such a listpack entry
+    // differently.
     ask(client, &packed.replace('~', &"x".repeat(16_378)));
     keys(client)
 }
@@ -197,7 +199,8 @@ fn a_move_names_the_error_of_a_store_that_refuses_it() {
     }
 }
 
-/// Rack 0 has the second store, and leads.
+/// Starts a ring with two store releases, given as `[newer, older]`. Rack 0 runs the older release,
+/// and is the leader.
 fn start_ring(series: [&str; 2]) -> Option<Ring> {
     let [newer, older] = stores::pair(series)?;
     let ring = Ring::start_mixed(
@@ -217,7 +220,9 @@ fn a_deposed_leader_gets_its_keys_from_a_newer_leader() {
         ring.wait_until_in_sync();
         ring.isolate(0);
         let leader = ring.leader_among(&[1, 2]);
-        // The leader's writes win, so only a repair brings the keys back.
+        // Delete each key at the deposed leader, and write to it at the new leader. The new
+        // leader's write wins, so the deposed leader must get the whole value back from the newer
+        // store.
         for key in &keys {
             ask(&mut client, &format!("DEL {key}"));
             ask(

@@ -1,5 +1,5 @@
-//! The syntax of each command, and how similar the answers of a ring and a standalone store must
-//! be.
+//! Lists the syntax of each command, from which the tests generate random requests. It also says
+//! how similar the answers of a ring and a standalone store must be.
 //!
 //! `syntax.rs` explains the notation. The first word of a syntax is the command that it tests.
 
@@ -10,12 +10,13 @@ pub(super) enum Likeness {
     Equal,
     /// Equal, except for the order of the elements.
     AnyOrder,
-    /// Equal, except for the texts of errors. The engine writes these errors itself, and the texts
-    /// also differ between stores.
+    /// Equal, except for the texts of errors. The engine generates these errors itself, and their
+    /// texts also differ between stores.
     OwnWording,
-    /// The same types and lengths, for answers that are random or depend on time.
+    /// Only the RESP types and the numbers of elements must be equal. This is for answers that are
+    /// random or depend on time.
     Shape,
-    /// The same outermost type, for answers that describe the server.
+    /// Only the outermost RESP type must be equal. This is for answers that describe the server.
     Outline,
 }
 
@@ -23,9 +24,10 @@ pub(super) enum Likeness {
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Group {
     pub(super) likeness: Likeness,
-    /// Whether both servers have the same data afterwards.
+    /// Whether the ring and the standalone store must have the same data after these commands.
     pub(super) same_data: bool,
-    /// Whether the commands change their connection, or cannot be queued in a transaction.
+    /// Whether each test case needs a new connection, because the commands change the connection's
+    /// state or cannot be queued in a transaction.
     pub(crate) own_connection: bool,
     /// Whether the commands use databases other than the selected database.
     pub(super) crosses_databases: bool,
@@ -189,16 +191,16 @@ pub(crate) const GROUPS: &[Group] = &[
     ]),
     data(Shape, &["xpending $stream $group - + $count [$consumer]", "xinfo stream $stream full [count $count]", "xinfo consumers $stream $group"]),
     random_write(Shape, &["xadd $stream [maxlen $count] * {f $value}"]),
-    // Blocking commands. The last key always has data, because a store needs up to 100 ms to time
-    // out.
+    // Blocking commands. The last key always has data, so that no case blocks: a store needs up to
+    // 100 ms to time out.
     data(Equal, &[
         "blpop [$list] $list! $timeout", "brpop [$missing] $list! $timeout", "bzpopmin [$zset] $zset! $timeout",
         "bzpopmax [$missing] $zset! $timeout", "blmove $list! $list $side $side $timeout",
         "brpoplpush $list! $list $timeout", "blmpop $timeout (1|2 $list) $list! $side [count $count]",
         "bzmpop $timeout (1|2 $zset) $zset! (min|max) [count $count]",
     ]),
-    // Scripts. Error texts differ: they contain the script's digest, and the engine has added its
-    // check of keys to the script.
+    // Scripts. Their error texts are not compared, because they contain the script's digest. That
+    // digest differs in a ring, where the engine adds a check of the keys to each script.
     data(OwnWording, &["eval ($reading_script|$writing_script) 1 $key [$value]", "eval_ro ($reading_script|$writing_script) 1 $key [$value]"]),
     session(OwnWording, &[
         "script load $known_script; script exists {$digest}; script kill; script flush [sync|async]; script flush",
@@ -209,12 +211,14 @@ pub(crate) const GROUPS: &[Group] = &[
         "fcall none 0; function load replace $library; fcall f 1 $key [$value]",
         "fcall_ro none 0; function load replace $library; fcall_ro f 1 $key [$value]",
     ]),
-    // The standalone store echoes a wrong option of `FUNCTION LIST` with its line ends, which is
-    // not valid RESP. `line_ends.rs` tests the ring with such options.
+    // Never corrupt this request. The standalone store would echo a wrong option of `FUNCTION LIST`
+    // with its line ends, which is not valid RESP. `line_ends.rs` tests the ring with such options.
     undamaged(session(OwnWording, &["function flush; function load $library; function list [withcode]"])),
-    // The engine forgets its scripts even if the store refuses the flush.
+    // Never corrupt this request, because the engine forgets its scripts even if the store refuses
+    // the `SCRIPT FLUSH`.
     undamaged(session(Equal, &["script load $known_script; script flush; script exists $digest"])),
-    // Commands for the whole ring, and scans. Small values fit on one page.
+    // Commands that cover the whole ring, and scans. The values are small, so each scan finishes in
+    // one page.
     session(AnyOrder, &["keys $key_pattern; exists {$anywhere} {$anywhere}", "dbsize; exists {$anywhere} {$anywhere}"]),
     session(Shape, &["randomkey; exists [{$anywhere}] $key"]),
     session(Outline, &["scan 0 [match $key_pattern] [count $count] [type list]; exists {$anywhere}"]),
@@ -237,8 +241,8 @@ pub(crate) const GROUPS: &[Group] = &[
         "ssubscribe $channel; [ping;] sunsubscribe $channel",
         "unsubscribe [$channel]", "punsubscribe [$pattern]", "sunsubscribe [$channel]",
     ]),
-    // These use channels that nobody subscribes to, because other nodes learn only after a moment
-    // that an earlier case has unsubscribed.
+    // Use pub/sub channels that no test case subscribes to, because other nodes learn only after a
+    // moment that an earlier case has unsubscribed.
     session(OwnWording, &[
         "publish unheard $value", "spublish unheard $value",
         "pubsub (channels un*|numsub [{unheard}]|shardchannels un*|shardnumsub [unheard])",
@@ -249,23 +253,24 @@ pub(crate) const GROUPS: &[Group] = &[
         "ping [$value]", "echo $value", "select (0|x)", "quit", "reset; get $missing", "acl whoami",
         "auth [default|nobody] secret", "client setname $name; client getname", "client (no-evict|no-touch) (on|off)",
         "client setinfo (lib-name|lib-ver) $name", "config get (appendonly|maxmemory|none)",
-        // A store with replies off ignores `QUIT`. `reply on` is sent twice, so that one copy
-        // survives when the test corrupts a request.
+        // Send `reply on` twice, so that one copy survives when the test corrupts a request.
+        // Otherwise the store would ignore the `QUIT` that ends the case.
         "client reply (off|skip); ping; client reply on; client reply on",
         "latency (latest|history command|reset|doctor)",
     ]),
-    // Never corrupted: with fewer arguments, these requests list all commands, and a ring's list
-    // differs from its store's.
+    // Never corrupt these requests. With fewer arguments they would list all commands, and a ring's
+    // list differs from its store's list.
     undamaged(session(Equal, &[
         "command (info|docs) (get|set|xadd|zrange|none)",
         "command (getkeys|getkeysandflags) (get k|mset a 1 b 2|zunion 2 a b|eval s 1 k|ping)",
     ])),
     undamaged(session(Shape, &["command count"])),
-    // The engine ignores arguments after `CLIENT TRACKING OFF`.
+    // Never corrupt this request, because the engine ignores extra arguments after `CLIENT TRACKING
+    // OFF`.
     undamaged(session(Equal, &[
         "client tracking on [optin|optout|bcast [prefix p]] [noloop]; client trackinginfo; client getredir; client tracking off",
     ])),
-    // Stores differ in the filters of `CLIENT LIST`.
+    // Never corrupt this request, because stores differ in the filter arguments of `CLIENT LIST`.
     undamaged(session(Outline, &["client list"])),
     session(Shape, &["time", "client id", "lastsave"]),
     session(Outline, &[

@@ -1,28 +1,31 @@
-//! The database of each case, and the cases that need databases 1 to 15.
+//! Chooses the database in which each test case runs, and lists the cases that need databases 1 to
+//! 15.
 
 use super::commands::Likeness::{Equal, OwnWording};
 use super::commands::{Group, data, session, undamaged};
 
 pub(super) const DATABASES: [u8; 4] = [0, 1, 2, 3];
 
-/// A configuration of the ring under test. Each case runs in one of these stages.
+/// A configuration of the ring under test. Each test case runs in one of these configurations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// Kvrocks has only one database, so it needs only this stage.
+    /// A ring with only database 0. Kvrocks has no other databases, so all its cases run here.
     OneDatabase,
-    /// A rack of several nodes, with classical replication. It runs half of the cases in database
-    /// 0.
+    /// A rack of several nodes, with leaderless (classical) replication. It runs half of the cases
+    /// that use database 0.
     Classical,
-    /// The same rack after switching to one order. It runs the other half.
+    /// The same rack after switching to leader-based replication. It runs the other half.
     SeveralNodes,
     OneNode,
 }
 
 impl Stage {
-    /// The range of the random number (`lot`) that assigns a case to a stage and a database.
+    /// The upper bound of `lot`, the random number that assigns a test case to a ring configuration
+    /// and a database.
     pub(super) const LOTS: usize = 2 * DATABASES.len();
 
-    /// The databases between which transactions, scripts, `MOVE` and `COPY` may cross.
+    /// The databases that one transaction, script, `MOVE` or `COPY` may use together in this ring
+    /// configuration.
     pub(super) fn neighbours(self) -> &'static [u8] {
         match self {
             Self::OneDatabase | Self::Classical => &DATABASES[..1],
@@ -31,7 +34,8 @@ impl Stage {
         }
     }
 
-    /// The database in which a case begins; `None` if this stage does not run the case.
+    /// The database in which a test case begins. `None` if the case does not run in this ring
+    /// configuration.
     pub(super) fn database_of(self, group: &Group, syntax: &str, lot: usize) -> Option<u8> {
         let neighbours = self.neighbours();
         if group.crosses_databases {
@@ -59,7 +63,8 @@ pub(super) const GROUPS: &[Group] = &[
     crossing(data(Equal, &[
         "move $key $database", "copy $key ($same|$key) [db $database] db $database [replace]",
     ])),
-    // After a refused `SELECT`, a ring refuses the next commands too.
+    // Never corrupt these requests. After a refused `SELECT`, a ring refuses the next commands too,
+    // unlike a standalone store.
     undamaged(crossing(session(Equal, &[
         "select $database; type $key; {select (0|$database); (append $same x|del $same|dbsize);} [reset;] type $same",
         "flushdb [async]; {select (0|$database); [flushdb;] exists $key $key;}",

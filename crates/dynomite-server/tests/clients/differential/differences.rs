@@ -1,17 +1,19 @@
-//! All intended differences between a ring and a standalone Redis or Valkey.
+//! Lists all intended differences between a ring and a standalone Redis or Valkey.
 
 use dynomite_rig::Answer;
 
 use self::Difference::{Events, NotCompared, Refusal, StoreFault};
 
 enum Difference {
-    /// These commands are not tested here, so they have no syntax.
+    /// These commands are not compared, so no random requests are generated for them.
     NotCompared(&'static str),
-    /// A deliberately malformed request in database 0 may get an error that contains this text.
+    /// The ring may refuse a deliberately malformed request in database 0, with an error that
+    /// contains this text.
     Refusal(&'static str),
-    /// The case is skipped if the standalone store's answer contains this text.
+    /// The store has a bug. A test case is skipped if the standalone store's answer contains this
+    /// text.
     StoreFault(&'static str),
-    /// Trims with one of these arguments cause different keyspace events.
+    /// Stream trims with one of these arguments cause different keyspace events in a ring.
     Events(&'static str),
 }
 

@@ -1,10 +1,11 @@
-//! The commands that only Kvrocks has, and the cases in which a ring differs from a standalone
-//! Kvrocks.
+//! Lists the commands that only Kvrocks has, and the cases in which a ring differs from a
+//! standalone Kvrocks.
 
 use super::commands::Likeness::{Equal, Shape};
 use super::commands::{self, Group, all, data, name_of, session, undamaged};
 
-/// Commands whose usual syntax is not compared, and the reason. Some have a narrower syntax below.
+/// The commands for which the random requests of the Redis tests are not used with Kvrocks, each
+/// with the reason. Some of them are tested with a narrower syntax below.
 const NOT_COMPARED: &[(&str, &str)] = &[
     (
         "auth client command hello quit reset select script subscribe psubscribe ssubscribe \
@@ -35,14 +36,16 @@ const NOT_COMPARED: &[(&str, &str)] = &[
     ),
 ];
 
-/// In RESP3 a ring converts these answers by the rules of Redis, from which Kvrocks deviates.
+/// The commands that are compared only in RESP2. In RESP3, a ring converts their answers by the
+/// rules of Redis, and Kvrocks deviates from those rules.
 const ONLY_RESP2: &str = "bzmpop georadius georadius_ro georadiusbymember georadiusbymember_ro \
     geosearch kmetadata srandmember tdigest.info xread xreadgroup zdiff zinter zmpop zpopmax zpopmin zscan \
     eval eval_ro geodist hrandfield zrandmember zunion";
 
-/// Commands that are never sent malformed. A malformed request hits one of the bugs above, or
-/// crashes the standalone store. In a transaction that stays open, Kvrocks queues the `QUIT` that
-/// ends the case. And `SIADD` and `SIREM` count a repeated integer twice.
+/// The commands that the tests never send malformed. Most of them would hit one of the Kvrocks bugs
+/// listed above, or crash the standalone store. A malformed transaction may stay open, and Kvrocks
+/// then queues the `QUIT` that ends the test case. `SIADD` and `SIREM` count a repeated integer
+/// twice.
 const UNDAMAGED: &str = "blmove blmpop blpop brpop bzmpop bzpopmax bzpopmin xpending xrevrange xread \
     xreadgroup siadd sirem multi exec discard watch unwatch";
 

@@ -1,5 +1,5 @@
-//! Differential tests: sends every command of the engine's table with random arguments through a
-//! ring and to a standalone (*bare*) store, and compares the results.
+//! Tests that a ring behaves like a standalone (*bare*) store. Every command that the engine knows
+//! is sent to both with random arguments, and the results are compared.
 //!
 //! `DYNOMITE_TEST_LONG=1` runs more rounds, and each kind of ring with each store.
 //!
@@ -35,8 +35,8 @@ use self::syntax::Generator;
 use crate::clients::grid::{BOTH_KINDS, Grid};
 use crate::is_long;
 
-/// A round is one case for each syntax and protocol. In every third round, the requests are
-/// deliberately malformed ("damaged").
+/// How many rounds the test runs. A round is one random test case for each command syntax and RESP
+/// version. In every third round, the requests are deliberately malformed ("damaged").
 #[derive(Clone, Copy)]
 struct Rounds {
     first_ring: usize,
@@ -108,8 +108,8 @@ fn the_newest_stores_have_the_same_types_and_events_in_a_ring() {
     }
 }
 
-/// The commands that the ring does not refuse. Inside a transaction, the engine answers `COMMAND
-/// LIST` from its own table.
+/// The names of the commands that the ring does not refuse. It sends `COMMAND LIST` inside a
+/// transaction, because only there does the engine answer from its own command table.
 fn table(grid: &Grid) -> Vec<String> {
     let names = strings(&grid.client(0).ask_text("MULTI; COMMAND LIST; EXEC"));
     assert!(names.len() > 200, "{names:?}");
@@ -141,7 +141,7 @@ fn random_requests_get_the_answers_of_a_bare_kvrocks() {
 }
 
 fn compare_with(programs: &[PathBuf], rounds: Rounds, syntaxes: &[(Group, &'static str)]) {
-    // The shortest example for each command.
+    // For each command that behaves differently, keep only the shortest example.
     let mut differences: BTreeMap<&str, String> = BTreeMap::new();
     let mut seed = 0;
     for program in programs {
@@ -175,14 +175,14 @@ fn compare_with(programs: &[PathBuf], rounds: Rounds, syntaxes: &[(Group, &'stat
                     for round in (0..rounds).filter(|_| table.iter().any(|it| it == name)) {
                         let is_damaged = round % 3 == 2 && group.may_be_damaged;
                         let database = stage.database_of(group, syntax, generator.lot(Stage::LOTS));
-                        // Each stage generates all cases, even those that it skips, so that all
-                        // stages draw the same random numbers.
+                        // Generate a case even if this ring configuration skips it, so that all
+                        // configurations draw the same random numbers.
                         let case = generator.case(database.unwrap_or(0), is_damaged);
                         let Some(Err(why)) = database.map(|_| pair.compare(group, &case)) else {
                             continue;
                         };
-                        // In Redis 6.2, this error leaves an empty hash behind. A ring's leader
-                        // deletes that hash, so the data differs.
+                        // Ignore a bug of Redis 6.2, where this error leaves an empty hash behind.
+                        // A ring's leader deletes that hash, so the data differs.
                         if name == "hincrbyfloat"
                             && why.contains("both answer [-ERR increment would")
                             && stores::is_redis_6(program)

@@ -1,4 +1,5 @@
-//! The commands and options that only the newest Redis or Valkey has. The engine learns those commands from its store.
+//! Lists the syntax of the commands and options that only the newest Redis or Valkey has. The
+//! engine learns about those commands from its store.
 
 use super::commands::Likeness::{Equal, Outline, OwnWording, Shape};
 use super::commands::{Group, data, random_write};

@@ -1,4 +1,4 @@
-//! A ring and a standalone store that get the same cases.
+//! Runs the same test case against a ring and a standalone store, and compares the results.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -13,14 +13,16 @@ use super::syntax::Case;
 use super::words::GARBAGE;
 use crate::clients::grid::Grid;
 
-/// Redis before 7.2 accepts an empty or negative cursor.
+/// The error for a malformed scan cursor. Redis before 7.2 does not return it, and accepts an empty
+/// or negative cursor.
 const INVALID_CURSOR: &str = "invalid cursor";
 
-/// One of the two servers.
+/// One of the two servers that are compared: the ring, or the standalone store.
 struct Side {
     address: SocketAddr,
     wire: Connection,
-    /// The stores that execute the writes, beginning with that of the first group.
+    /// Direct connections to the stores that execute the writes. The first of them holds databases
+    /// 1 to 15.
     stores: Vec<Connection>,
     /// Maps a client's database number to the number in the stores.
     number_in_store: fn(u32) -> u32,
@@ -38,7 +40,8 @@ pub(super) struct Pair<'a> {
 }
 
 impl<'a> Pair<'a> {
-    /// Each RESP version connects to a different node of the ring.
+    /// Connects to the ring and to the standalone store `bare`. RESP2 and RESP3 use different nodes
+    /// of the ring.
     pub(super) fn new(
         grid: &'a Grid,
         (racks, _): (usize, usize),
@@ -82,7 +85,8 @@ impl<'a> Pair<'a> {
         self
     }
 
-    /// Runs a case on both servers, and describes the difference.
+    /// Runs a test case on the ring and on the standalone store. The error describes how the
+    /// results differ.
     pub(super) fn compare(&mut self, group: &Group, case: &Case) -> Result<(), String> {
         let result = self.compare_answers(group, case);
         for side in [&mut self.ring, &mut self.bare] {
@@ -101,7 +105,8 @@ impl<'a> Pair<'a> {
             return Ok(());
         }
         let bare = self.bare.run(group, case, self.protocol);
-        // The engine serves some commands and subcommands that an old store does not have.
+        // Skip the case if the store is too old to know the command or subcommand, because the
+        // engine serves some of those itself.
         let is_unknown = |it: &Answer| says(it, "unknown command") || says(it, "nknown subcommand");
         let mut subcommands = case.requests.iter().filter_map(|request| request.get(1));
         let is_garbage = subcommands.any(|word| GARBAGE.contains(&word.as_str()));
@@ -112,10 +117,12 @@ impl<'a> Pair<'a> {
         if bare.iter().any(is_store_fault) {
             return Ok(());
         }
-        // Where the store refuses to queue a command, a ring gives that error to `EXEC`.
+        // If the transaction is aborted, compare only the answer to `EXEC`. A store rejects a bad
+        // command while queueing it, but a ring reports that error at `EXEC`.
         let is_aborted = !group.own_connection && bare.iter().any(|it| says(it, "EXECABORT"));
         let skipped = if is_aborted { bare.len() - 1 } else { 0 };
-        // The engine has its own error text for a request that it cannot route.
+        // Ignore the error's text if the command is unknown or has the wrong number of arguments,
+        // because the engine then generates its own error.
         let is_unsupported = |it: &Answer| is_unknown(it) || says(it, "wrong number of arguments");
         let own_wording = case.is_damaged
             || group.own_connection
@@ -151,8 +158,9 @@ impl<'a> Pair<'a> {
         {
             return true;
         }
-        // Read the keys first, because a digest includes an expired key until a read removes it.
-        // Then wait until the replicas are equal, because the leader may have changed.
+        // Read the keys before comparing digests, because a digest includes an expired key until a
+        // read removes it. Then wait until all replicas are equal, because the leader may have
+        // changed.
         for side in [&mut self.ring, &mut self.bare] {
             side.ask_in(database, &[[&["exists".to_owned()], keys].concat()]);
         }
@@ -161,7 +169,7 @@ impl<'a> Pair<'a> {
     }
 }
 
-/// The part of an answer that must be equal.
+/// Reduces an answer to the part that must be equal in the ring and the standalone store.
 fn essence(answer: Answer, likeness: Likeness, own_wording: bool) -> Answer {
     let answer = if own_wording || likeness == Likeness::OwnWording {
         answer.without_wording()
@@ -178,21 +186,21 @@ fn essence(answer: Answer, likeness: Likeness, own_wording: bool) -> Answer {
 }
 
 impl Side {
-    /// Fills the keys of a case, and returns the answers to its requests.
+    /// Creates the keys of a test case, and returns the answers to the case's requests.
     fn run(&mut self, group: &Group, case: &Case, protocol: u8) -> Vec<Answer> {
         if group.own_connection {
             self.ask_in(case.database, &case.setup);
             let mut wire = open(self.address, protocol);
-            // Send `SELECT` separately: Redis drops the error of an `AUTH` that follows another
-            // request in a pipeline.
+            // Send `SELECT` separately, because Redis drops the error of an `AUTH` that follows
+            // another request in a pipeline.
             if case.database > 0 {
                 wire.expect(&format!("select {}", case.database), "+OK");
             }
             return ask_and_quit(wire, &case.requests);
         }
         let mut requests = case.requests.clone();
-        // No transaction for unordered answers: `EXEC` nests the answer, and the comparison sorts
-        // only the outermost elements.
+        // Use no transaction if the answer's elements have no defined order. `EXEC` would nest the
+        // answer, and the comparison sorts only the outermost elements.
         if case.is_queued && group.likeness != Likeness::AnyOrder {
             requests.insert(0, vec!["multi".to_owned()]);
             requests.push(vec!["exec".to_owned()]);
@@ -201,7 +209,7 @@ impl Side {
         answers.split_off(case.setup.len())
     }
 
-    /// The events since the last call, each with its channel.
+    /// The keyspace events since the last call, each with its pub/sub channel.
     fn take_events(&mut self) -> Vec<String> {
         let Some(subscriber) = &mut self.subscriber else {
             return Vec::new();
@@ -237,7 +245,8 @@ impl Side {
         }
         let mut digests = vec![String::new(); keys.len()];
         for store in &mut self.stores {
-            // Take the highest digest, which is that of the store that has the key.
+            // Keep the highest digest. It comes from the store that has the key, because the digest
+            // of a missing key sorts first.
             for (digest, found) in digests.iter_mut().zip(digest::of_keys(store, keys)) {
                 *digest = found.max(std::mem::take(digest));
             }
@@ -282,14 +291,15 @@ fn next(wire: &mut Connection) -> Option<Answer> {
     }
 }
 
-/// One answer for each request.
+/// Sends the requests as a pipeline, and reads one answer for each.
 pub(super) fn ask_all(wire: &mut Connection, requests: &[Vec<String>]) -> Vec<Answer> {
     send_all(wire, requests);
     let answers: Option<_> = requests.iter().map(|_| next(wire)).collect();
     answers.unwrap_or_else(|| panic!("closed after {requests:?}"))
 }
 
-/// Every answer until `QUIT`, for requests that get several answers or no answer.
+/// Sends the requests and a `QUIT`, and reads all answers until the connection closes. This suits
+/// requests that get several answers or none.
 fn ask_and_quit(mut wire: Connection, requests: &[Vec<String>]) -> Vec<Answer> {
     send_all(&mut wire, &[requests, &[vec!["quit".to_owned()]]].concat());
     std::iter::from_fn(|| next(&mut wire)).collect()

@@ -1,4 +1,4 @@
-//! A ring and a standalone store with the same ACL users must allow the same requests.
+//! Tests that a ring and a standalone store with the same ACL users allow the same requests.
 
 use dynomite_rig::Connection;
 
@@ -6,7 +6,8 @@ use super::syntax::Generator;
 use super::{commands, databases};
 use crate::clients::users::with_same_users;
 
-/// A generated key has its type in its name.
+/// The ACL users to test. Their key patterns select different generated keys, whose names contain
+/// the key's type.
 const USERS: &[&str] = &[
     "reader %R~* &* +@all",
     "writer %W~* +@all",
@@ -41,8 +42,8 @@ fn users_may_send_what_a_store_lets_them_send() {
                     let theirs = verdict(&mut bare, user, &request);
                     let ours = verdict(&mut client, user, &request);
                     denials += usize::from(theirs != "+OK");
-                    // Some stores do not check the key of these commands, or do not treat it as
-                    // written.
+                    // Allow the ring to be stricter for these commands, because some stores do not
+                    // check their key, or do not treat it as written.
                     let name = request[0].to_ascii_lowercase();
                     let is_lax =
                         theirs == "+OK" && ["sort_ro", "pfmerge", "hgetex"].contains(&&*name);

@@ -19,7 +19,7 @@ use super::words::{CONTENTS, GARBAGE, POOLS, TIMELESS_TYPES};
 
 /// A test case: its requests, and the data that exists before them.
 pub(super) struct Case {
-    /// The setup and the requests begin in this database.
+    /// The database that is selected when the setup and the requests begin.
     pub(super) database: u8,
     /// Requests that fill the keys.
     pub(super) setup: Vec<Vec<String>>,
@@ -28,7 +28,7 @@ pub(super) struct Case {
     pub(super) keys: Vec<String>,
     /// Whether a request is deliberately malformed, with a wrong, missing or extra argument.
     pub(super) is_damaged: bool,
-    /// Whether the case runs in a transaction, if its commands can.
+    /// Whether the requests are wrapped in `MULTI` and `EXEC`, if their commands allow that.
     pub(super) is_queued: bool,
 }
 
@@ -110,17 +110,17 @@ pub(super) struct Generator {
     syntax: &'static str,
     /// A hash tag for each node of a rack.
     tags: Vec<String>,
-    /// The choices for `$database`.
+    /// The databases from which the placeholder `$database` is chosen.
     databases: &'static [u8],
-    /// The tag of the current case.
+    /// The hash tag of the current test case's keys.
     tag: String,
-    /// The keys of the current case, each with the syntax that fills it.
+    /// The keys of the current test case, each with the syntax of the requests that create it.
     keys: Vec<(String, &'static str)>,
 }
 
 impl Generator {
-    /// Each syntax has its own stream of random numbers, so that adding a syntax changes no other
-    /// case.
+    /// Creates the generator of test cases for one syntax. Each syntax has its own stream of random
+    /// numbers, so that adding a syntax does not change the cases of the other syntaxes.
     pub(super) fn new(
         seed: u64,
         syntax: &'static str,
@@ -138,7 +138,7 @@ impl Generator {
         }
     }
 
-    /// A random number below `end`. It does not advance the generator, so the next case is
+    /// A random number below `end`. It does not advance the generator, so the next test case is
     /// unaffected.
     pub(super) fn lot(&mut self, end: usize) -> usize {
         let state = self.state;
@@ -148,7 +148,8 @@ impl Generator {
         lot
     }
 
-    /// Only the keys of database 0 have hash tags.
+    /// Generates a random test case that starts in `database`. Its keys have a hash tag only in
+    /// database 0.
     pub(super) fn case(&mut self, database: u8, is_damaged: bool) -> Case {
         self.tag = self.pick(&self.tags.clone());
         if database > 0 {
@@ -245,7 +246,8 @@ impl Grammar for Generator {
     }
 }
 
-/// Takes the tokens up to the closing bracket, split at each `|` outside inner brackets.
+/// Consumes the syntax up to the closing bracket, and returns its alternatives. A `|` inside inner
+/// brackets does not separate alternatives.
 fn alternatives<'a>(tokens: &mut &'a [&'a str]) -> Vec<&'a [&'a str]> {
     let all = *tokens;
     let (mut found, mut start, mut depth) = (Vec::new(), 0, 0);

@@ -1,5 +1,5 @@
-//! Each request that unblocks a client at a standalone store must also unblock it in a ring, before
-//! the engine's periodic retry would.
+//! Tests that each request that unblocks a client at a standalone store also unblocks it in a ring.
+//! That must happen before the engine's periodic retry of blocked commands.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -13,7 +13,8 @@ use super::{commands_of, newest_stores, newest_syntaxes};
 use crate::clients::blocking::{WAKE_UP_TIMEOUT, calls};
 use crate::clients::grid::Grid;
 
-/// Each blocking command for the key `@`, and the command with which the engine checks that key.
+/// Pairs of a blocking command on the key `@`, and the command with which the engine checks whether
+/// that key has data.
 const WAITS: &[(&str, &str)] = &[
     ("blpop @ 0", "llen"),
     ("bzpopmin @ 0", "zcard"),
@@ -25,7 +26,8 @@ const WAITS: &[(&str, &str)] = &[
     ),
 ];
 
-/// Extra syntaxes, because the usual syntaxes seldom apply these commands to a stream.
+/// Extra request syntaxes that change a stream. The usual random requests seldom apply these
+/// commands to a stream.
 const FOR_STREAMS: &[&str] = &[
     "del $stream!",
     "set $stream! x",
@@ -37,14 +39,15 @@ const FOR_STREAMS: &[&str] = &[
     "xnack $stream! g fail ids 1 1-1",
 ];
 
-/// A case, and one client that waits for one of its keys.
+/// One experiment for a test case: the requests that create its keys, and a blocking command that
+/// waits for one of those keys.
 struct Trial {
     setup: Vec<Vec<String>>,
     wait: String,
 }
 
-/// Combines every blocking command with every key: once with the key as the case fills it, and once
-/// with the key missing.
+/// Combines every blocking command with every key of the test case. Each combination occurs twice:
+/// with the key as the case creates it, and with the key missing.
 fn trials(case: &Case) -> impl Iterator<Item = (usize, Trial)> {
     let variants = case.keys.iter().flat_map(|key| [(key, true), (key, false)]);
     variants.flat_map(move |(key, is_filled)| {
@@ -85,11 +88,12 @@ impl Bare {
         }
     }
 
-    /// If the case wakes the blocked client: that client's answer.
+    /// Runs the test case while a client is blocked. Returns that client's answer if the case wakes
+    /// it.
     fn wakes(&mut self, case: &Case, trial: &Trial) -> Option<Answer> {
         ask_all(&mut self.client, &trial.setup);
-        // The store executes both requests before it sends the first answer, so the client is
-        // blocked once `PING` is answered.
+        // Pipeline a `PING` with the blocking command, to know when the client is blocked. The
+        // store executes both requests before it sends the first answer.
         self.waiter.send_text(&format!("ping; {}", trial.wait));
         self.waiter.answer();
         let line = self
@@ -118,8 +122,8 @@ fn answer_in_ring(
     eventually("the client stands in line", || {
         calls(grid, question) > asked
     });
-    // After joining a stream's wait queue, a client tries once more. These writes are queued after
-    // that attempt, so they wait until it is done.
+    // Wait for the retry that the engine makes after a client has joined a stream's wait queue.
+    // These two dummy writes are queued behind that retry, so they return only when it is done.
     client.ask_text("del none");
     client.ask_text("del none");
     ask_all(&mut client, &case.requests);
@@ -141,7 +145,8 @@ fn a_request_ends_the_same_waits_as_at_a_bare_store() {
         let syntaxes = on_data.map(|(_, it)| it).chain(FOR_STREAMS.iter().copied());
         let (mut woken, mut differences) = (BTreeSet::new(), Vec::new());
         for syntax in syntaxes.filter(|it| names.iter().any(|name| name == name_of(it))) {
-            // Skip blocking commands: they would block on a key that a trial leaves missing.
+            // Skip read-only commands, and also blocking commands, which would hang on a key that
+            // the experiment leaves missing.
             let flags = client.ask_text(&format!("command info {}", name_of(syntax)));
             if flags.contains("+readonly") || flags.contains("+blocking") {
                 continue;
@@ -154,7 +159,8 @@ fn a_request_ends_the_same_waits_as_at_a_bare_store() {
                         continue;
                     };
                     woken.insert((syntax, kind));
-                    // Compare only the shape, because ids, idle times and error texts differ.
+                    // Compare only the RESP types and lengths, because ids, idle times and error
+                    // texts differ.
                     let got =
                         answer_in_ring(&grid, &case, &trial, WAITS[kind].1).map(Answer::shape);
                     if got != Ok(expected.clone().shape()) {

@@ -1,6 +1,7 @@
-//! The arguments and keys of random requests.
+//! Lists the arguments and key contents from which random requests are built.
 
-/// For each type, the syntax that fills `KEY`. Small sets of numbers have the same order in every store.
+/// For each data type, the syntax of the requests that create the key `KEY`. Sets hold a few
+/// numbers, because every store returns such sets in the same order.
 #[rustfmt::skip]
 pub(crate) const CONTENTS: &[(&str, &str)] = &[
     ("missing", ""),
@@ -22,12 +23,12 @@ pub(crate) const CONTENTS: &[(&str, &str)] = &[
         xgroup create KEY g 0; xreadgroup group g c count 2 streams KEY > [; xdel KEY 2-1]"),
 ];
 
-/// The types without a time in their content.
+/// The data types whose content includes no timestamp.
 pub(super) const TIMELESS_TYPES: &[&str] = &["missing", "string", "list", "set", "hash", "zset"];
 
-/// Invalid arguments. No number is 0 or above, because that could be a timeout that blocks, or an
-/// expiry that races with the test. `store` is left out, because the engine refuses a destination
-/// with that name.
+/// Invalid arguments for malformed requests. There is no number of 0 or above, because it could
+/// become a timeout that blocks, or an expiry that races with the test. The word `store` is left
+/// out, because the engine refuses a destination key with that name.
 pub(super) const GARBAGE: &[&str] = &[
     "",
     "x",

@@ -1,4 +1,4 @@
-//! Commands for which the engine works around a limitation of Kvrocks.
+//! Tests the commands for which the engine works around a limitation of Kvrocks.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -98,8 +98,8 @@ pub(super) fn every_command_of_the_store_is_routed_or_refused(grid: &Grid) {
     client.expect_error("CLIENT TRACKING on", "does not report changed keys");
 }
 
-/// Each of these requests can crash a standalone Kvrocks, block its connection, or desynchronise
-/// its replies.
+/// Checks that certain faulty requests only fail themselves. Each of them can crash a standalone
+/// Kvrocks, block its connection, or desynchronise its replies.
 pub(super) fn mistakes_harm_only_their_request(grid: &Grid) {
     let mut client = grid.client(1);
     client.ask_text("SET {t}text v; PFADD {t}hll a; XADD {t}x 1-1 f v; JSON.SET {t}j $ {}");
@@ -139,8 +139,8 @@ pub(super) fn watches_notice_destinations(grid: &Grid) {
     }
 }
 
-/// The timeouts are shorter than the engine's periodic retry, so the clients are served only if a
-/// write wakes them.
+/// Checks that writes wake blocked clients. The clients time out before the engine's periodic
+/// retry, so they are served only if a write wakes them.
 pub(super) fn writes_wake_blocked_clients(grid: &Grid) {
     grid.client(0)
         .expect("XGROUP CREATE {t}g g $ MKSTREAM", "+OK");
@@ -168,8 +168,8 @@ pub(super) fn writes_wake_blocked_clients(grid: &Grid) {
         let answer = client.answer();
         assert!(answer.contains("\"job\""), "{wait}: {answer}");
     }
-    // Each `XREADGROUP` attempt updates its consumer's last-seen time. That write must not trigger
-    // another attempt.
+    // Check that a blocked `XREADGROUP` does not wake itself in a loop. Each attempt updates the
+    // consumer's last-seen time, and that write must not trigger another attempt.
     let (before, start) = (calls(grid, "xreadgroup"), Instant::now());
     grid.client(0)
         .expect("XREADGROUP GROUP g c BLOCK 200 STREAMS {t}g >", "*-1");

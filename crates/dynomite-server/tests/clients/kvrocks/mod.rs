@@ -1,4 +1,5 @@
-//! What differs for the clients of a ring of Kvrocks. The comparison of all commands is in `differential`.
+//! Tests the client behaviour that is specific to a ring of Kvrocks. The module `differential`
+//! compares all commands.
 
 mod commands;
 mod scripts;
@@ -9,7 +10,8 @@ use dynomite_rig::{Dir, Store, stores};
 use crate::clients::grid::{BOTH_KINDS, Grid};
 use crate::start_node;
 
-/// One ring of each kind serves all checks, because an election takes seconds.
+/// Runs all checks for Kvrocks. They share their rings, because a new ring needs seconds to elect a
+/// leader.
 #[test]
 fn a_ring_of_kvrocks_serves_its_clients() {
     let Some(program) = stores::kvrocks() else {

@@ -1,12 +1,13 @@
-//! The engine wraps scripts in a sandbox, because Kvrocks lets them change its Lua state and call
-//! any command.
+//! Tests the sandbox in which the engine wraps scripts for Kvrocks. Without it, a script could
+//! change the Lua state of Kvrocks, and call any command.
 
 use dynomite_rig::strings;
 
 use super::commands::CALL;
 use crate::clients::grid::Grid;
 
-/// Any replica may execute a read, so a write within it would make the replicas differ.
+/// Checks that a read-only script cannot write. Any replica may execute such a script, so a write
+/// would make the replicas diverge.
 pub(super) fn reads_write_nothing(grid: &Grid) {
     let mut client = grid.client(1);
     for call in [
@@ -75,8 +76,8 @@ pub(super) fn messages_reach_subscribers(grid: &Grid) {
     }
 }
 
-/// Calls with the key `@` in each kind of argument position. Kvrocks' own `COMMAND GETKEYS` misses
-/// some of them.
+/// Commands with the key `@` in each kind of argument position. Kvrocks' own `COMMAND GETKEYS`
+/// misses some of these keys.
 const CALLS: &[&str] = &[
     "GET @",
     "MSET {t}app:a 1 @ 1",

@@ -1,4 +1,4 @@
-//! Approximate trims of streams, which the engine turns into exact trims for Kvrocks.
+//! Tests approximate trims of streams, which the engine turns into exact trims for Kvrocks.
 
 use dynomite_rig::{Connection, strings};
 
@@ -9,7 +9,8 @@ const SCRIPT: &str = "return redis.call(unpack(ARGV))";
 const DIGEST: &str = "3c44b7a40779a5c68a6e3920550ff76660a813aa";
 const FILL: &str = "DEL s; EVAL for~i=1,40~do~redis.call('XADD','s',i..'-0','f','v')~end 1 s";
 
-/// A request for a stream with the ids 1 to 40, a part of its answer, and the length afterwards.
+/// Test cases for a stream with the ids 1 to 40. Each has a request, a part of the expected answer,
+/// and the stream's expected length afterwards.
 const TRIMS: &[(&str, &str, usize)] = &[
     ("XTRIM s MAXLEN ~ 10", ":30", 10),
     ("xtrim s minid ~ 11", ":10", 30),
@@ -66,7 +67,8 @@ pub(super) fn trims_keep_to_their_threshold_and_limit(grid: &Grid) {
     }
 }
 
-/// A trim with a limit reaches the store as a script, and clients must not notice that.
+/// Checks that a trim with `LIMIT` behaves like a plain command for clients, although the engine
+/// sends it to the store as a script.
 pub(super) fn limited_trims_act_like_plain_commands(grid: &Grid) {
     let (mut client, mut watcher) = (grid.client(1), grid.client(0));
     let add = "XADD s MAXLEN ~ 2 LIMIT 1";

@@ -1,4 +1,5 @@
-//! Caches, a session store and a rate limiter of `tests/applications` run in both datacenters at once.
+//! Tests real applications from `tests/applications` that run in both datacenters at once: caches,
+//! a session store and a rate limiter.
 
 use super::{settle, start_in_long_runs, wait_for_all};
 use crate::applications::Application;

@@ -1,4 +1,5 @@
-//! What clients see of each kind of command.
+//! Tests what clients see of each kind of command in a follower datacenter that acknowledges writes
+//! itself (*local writes*).
 
 use dynomite_rig::{Connection, Datacenters, Reply, Shape};
 
@@ -9,7 +10,7 @@ use crate::is_long;
 use crate::order::databases;
 use crate::order::following::{all_get, ask, blocked, next, subscribers};
 
-/// The values that a key `@` has before a case.
+/// Requests that give the key `@` its initial value, before a test case.
 const VALUES: [&str; 7] = [
     "DEL @",
     "SET @ 5 EX 5000",
@@ -20,7 +21,8 @@ const VALUES: [&str; 7] = [
     "ZADD @ 5 a 6 z",
 ];
 
-/// Their expiry times differ by 1000 s or more, so that a rounded TTL distinguishes them.
+/// The test cases, each a pipeline on the key `@`. Their expiry times differ by 1000 s or more, so
+/// that even a rounded TTL distinguishes them.
 const CASES: &[&str] = &[
     "SET @ a; GET @; STRLEN @",
     "set @ a keepttl",
@@ -98,7 +100,7 @@ fn compare(both: &Datacenters, bare: &mut Connection, is_cut: bool) {
     let pairs = CASES
         .iter()
         .flat_map(|case| VALUES.map(|value| (value, *case)));
-    // A short run has each case with one or two of the values.
+    // Outside the long test tier, try each case with only one or two of the initial values.
     let cases: Vec<_> = pairs
         .step_by(if is_long() { 1 } else { 5 })
         .enumerate()
@@ -120,8 +122,8 @@ fn compare(both: &Datacenters, bare: &mut Connection, is_cut: bool) {
             answers(bare, case),
             "{value}; {case}"
         );
-        // Switch to the next rack, which must build its own overlay (its view of the pending local
-        // writes).
+        // Switch to the next rack, because each rack must build its own view of the writes that the
+        // home has not confirmed yet.
         racks.rotate_left(1);
         assert_eq!(
             lifetime(&mut racks[0], key),
@@ -165,7 +167,7 @@ fn the_other_commands_stay_correct_and_name_the_home_in_a_partition() {
         assert!(error.contains("home datacenter dc1"), "{requests}: {error}");
     }
     assert_eq!(ask(here, "SELECT 0; UNWATCH; RPUSH jobs b"), "2");
-    // Writes to the same names in other databases are no conflicts.
+    // Write to the same key names in other databases, which must not count as conflicts.
     let elsewhere = "SELECT 2; SET jobs 1; FLUSHDB; SELECT 1; SET seen 1; DEL seen jobs";
     databases::write(both.home.client(0), elsewhere);
     settle(&both);

@@ -1,4 +1,4 @@
-//! Both datacenters write one key during a partition.
+//! Tests how conflicts are resolved when both datacenters write the same key during a partition.
 
 use std::time::Duration;
 
@@ -7,11 +7,11 @@ use dynomite_rig::{Connection, Shape, eventually};
 use super::{clients, settle, start_with, stores, wait_for_all};
 use crate::order::following::ask;
 
-/// The state of the key `@` before the partition, the earlier write, the later write, a read, and
-/// its expected answer.
+/// A test case for a write conflict. It has the requests that set up the key `@` before the
+/// partition, the earlier write, the later write, a read, and the read's expected answer.
 type Conflict = [&'static str; 5];
 
-/// These conflicts have the same result, whichever side writes first.
+/// The conflicts that have the same result, whichever datacenter writes first.
 #[rustfmt::skip]
 const SYMMETRIC: &[Conflict] = &[
     ["SET @ 1", "INCRBY @ 10", "DECRBY @ 3", "GET @", "8"],
@@ -28,7 +28,7 @@ const SYMMETRIC: &[Conflict] = &[
     ["SET @ 1", "INCR @", "SET @ 7", "GET @", "7"],
     ["HSET @ a 1", "HSET @ b 2", "DEL @", "EXISTS @", "0"],
     ["SET @ 1", "MSET @ early @2 early", "SET @ late", "MGET @ @2", "late early"],
-    // A session is deleted, or written, while the other side extends its TTL.
+    // One datacenter deletes or writes a session, while the other extends the session's TTL.
     ["SET @ 1 EX 900", "DEL @", "EXPIRE @ 2000", "EXISTS @", "0"],
     ["SET @ 1 EX 900", "EXPIRE @ 2000", "DEL @", "EXISTS @", "0"],
     ["SET @ 1 EX 900", "SET @ new EX 900", "EXPIRE @ 2000", "GET @", "new"],
@@ -44,7 +44,7 @@ const SYMMETRIC: &[Conflict] = &[
     ["SET @ 1 PX BRIEF", "INCR @", "INCR @; EXPIRE @ 900", "GET @", "3"],
     ["HSET @ a 1 b 2; PEXPIRE @ BRIEF", "EXPIRE @ 900", "HDEL @ b", "HMGET @ a b", "1 nil"],
     ["HSET @ a 1; PEXPIRE @ BRIEF", "EXPIRE @ 900", "HDEL @ a", "EXISTS @", "0"],
-    // The window of a rate limit ends.
+    // A rate limiter's counter expires during the partition.
     ["SET @ 1 PX BRIEF", "INCR @", "INCR @", "EXISTS @", "0"],
     ["DEL @", "INCR @; PEXPIRE @ 100", "GET @", "EXISTS @", "0"],
 ];
@@ -71,10 +71,12 @@ const HOME_IS_EARLIER: &[Conflict] = &[
     ["SET @ 1 PX BRIEF", "PERSIST @", "SET @ 7 KEEPTTL", "TTL @", "-1"],
 ];
 
-/// A TTL in milliseconds that is long enough for a busy machine to send all writes.
+/// A TTL in milliseconds that expires during the partition. It is still long enough for a busy
+/// machine to send all writes first.
 const BRIEF: &str = "4000";
 
-/// A delay that makes a write count as later. The times of writes are compared in milliseconds.
+/// How long to wait so that the next write counts as later than the previous write. Their times are
+/// compared in milliseconds.
 const LATER_WRITE_DELAY: Duration = Duration::from_millis(3);
 
 pub(super) fn ask_later(client: &mut Connection, requests: &str) -> String {
@@ -82,7 +84,8 @@ pub(super) fn ask_later(client: &mut Connection, requests: &str) -> String {
     ask(client, requests)
 }
 
-/// Each conflict on its own key, with the index of the client that writes first.
+/// All test cases for conflicts, each on its own key. Each comes with the index of the client that
+/// writes first.
 fn conflicts() -> Vec<(usize, [String; 5])> {
     let tables = [
         (0, SYMMETRIC),
@@ -108,7 +111,8 @@ fn conflicts() -> Vec<(usize, [String; 5])> {
 
 #[test]
 fn each_conflict_ends_as_the_manual_says() {
-    // All writes must be done before the TTL `BRIEF` expires, so they are sent in a few pipelines.
+    // Run alone, and send the writes in only a few pipelines, because all writes must be done
+    // before the TTL `BRIEF` expires.
     let _alone = dynomite_rig::alone();
     let conflicts = conflicts();
     for program in stores() {

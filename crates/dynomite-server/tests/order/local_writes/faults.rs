@@ -1,5 +1,6 @@
-//! No acknowledged local write is lost or applied twice, even at the journal's limits and across
-//! restarts.
+//! Tests that a write that a follower datacenter has acknowledged itself is never lost or applied
+//! twice. That must hold across restarts, and at the limits of the *journal*, which queues such
+//! writes for the home.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -93,7 +94,8 @@ fn journal_files(volume: &Path) -> impl Iterator<Item = PathBuf> {
         .map(|it| it.path())
 }
 
-/// Leaves 1 delivered and 30 pending increments of `n`.
+/// Increments `n` in the follower datacenter: once while the home is reachable, and 30 times after
+/// disconnecting the home. Those 30 writes stay pending.
 fn write_into_partition(both: &mut Datacenters) {
     for rack in both.following.racks() {
         let mut store = both.following.store(rack);
@@ -119,7 +121,8 @@ fn restart_all_and_deliver(both: &mut Datacenters, signal: Signal, harm: impl Fn
     (0..3).for_each(|rack| ring.end(rack, signal));
     (0..3).for_each(|rack| ring.wait_for_exit(rack));
     (0..3).for_each(|rack| ring.restart(rack, &program, |volume| harm(rack, volume)));
-    // Start all racks' resumptions at once, because each first waits some seconds for the home.
+    // Tell all racks at once to resume from their files, because each rack first waits some seconds
+    // for the home.
     (0..3).for_each(|rack| drop(ring.node(rack).post("/resume", "")));
     (0..3).for_each(|rack| resume_alone(ring, rack).unwrap());
     ring.set_level("dc_quorum");
@@ -175,7 +178,8 @@ fn an_unreadable_journal_file_is_reported_and_kept_in_long_runs() {
         return;
     };
     write_into_partition(&mut both);
-    // Make a journal file unreadable with a dangling symlink, which stops even root.
+    // Simulate an unreadable file in the journal of pending writes. Use a dangling symlink, because
+    // permissions would not stop root.
     let link = |volume: &Path| volume.join(format!("log/backlog/{JOURNAL_PREFIX}0000000000"));
     restart_all_and_deliver(&mut both, Signal::TERM, |_, volume| {
         std::os::unix::fs::symlink("missing", link(volume)).unwrap();

@@ -1,4 +1,5 @@
-//! A local write reaches a home that no longer has its key.
+//! Tests which TTL a key gets when a follower datacenter's write reaches the home after the home
+//! has lost that key.
 
 use dynomite_rig::{Datacenters, Shape, eventually};
 
@@ -8,7 +9,8 @@ use crate::order::following::ask;
 
 const SEEN: &str = "4000000000";
 
-/// A value of the key `@`, the request that empties the key, and local writes that create it again.
+/// For each data type: the request that creates the key `@`, the request that empties it, and the
+/// writes in the follower datacenter that create it again.
 #[rustfmt::skip]
 const TYPES: &[(&str, &str, &[&str])] = &[
     ("SET @ 5", "GETDEL @", &["INCR @", "DECR @", "INCRBY @ 2; DECRBY @ 1", "SETBIT @ 1 1", "SET @ 7 KEEPTTL"]),
@@ -19,7 +21,8 @@ const TYPES: &[(&str, &str, &[&str])] = &[
     ("ZADD @ 1 a 2 b", "ZPOPMIN @ 2", &["ZADD @ 3 c", "ZREM @ a; ZADD @ 3 c"]),
 ];
 
-/// The ways in which the home loses a key.
+/// The requests with which the home loses the key `@`. `VALUE` and `EMPTY` stand for the requests
+/// in `TYPES` that create and empty the key.
 const ENDS: &[&str] = &[
     "DEL @",
     "RENAME @ other",
@@ -30,19 +33,21 @@ const ENDS: &[&str] = &[
     "DEL @; VALUE; EMPTY",
 ];
 
-/// A value, the home's requests, the local writes, and the key's expiry time in the end.
+/// Further test cases. Each has the request that creates the key, the home's requests, the follower
+/// datacenter's writes, and the key's expected expiry time.
 #[rustfmt::skip]
 const FURTHER: &[[&str; 4]] = &[
     // Each datacenter removes half of the elements.
     ["HSET @ a 1 b 1", "HDEL @ a", "HDEL @ b; HSET @ c 1", SEEN],
     ["SADD @ a b", "SREM @ a", "SREM @ b; SADD @ c", SEEN],
     ["ZADD @ 1 a 2 b", "ZREM @ a", "ZREM @ b; ZADD @ 3 c", SEEN],
-    // The client has seen a different expiry time, or no expiry time.
+    // The client in the follower datacenter has last seen a different expiry time, or no expiry
+    // time.
     ["SET @ 5", "DEL @", "INCR @; EXPIREAT @ 4000000009", "4000000009"],
     ["SET @ 5", "DEL @", "INCR @; PERSIST @", "-1"],
     ["SADD @ a", "DEL @", "SREM @ a; SADD @ b", "-1"],
     ["DEL @", "RPUSH @ a; EXPIRE @ 900; LPOP @", "RPUSH @ b", "-1"],
-    // The home has the key, which keeps its own expiry time.
+    // The key still exists at the home, so it keeps the expiry time that it has there.
     ["SET @ 5", "PERSIST @", "INCR @", "-1"],
     ["SET @ 5", "DEL @; INCR @", "INCR @", "-1"],
     ["SET @ 5", "SET @ 1 EXAT 3999999999", "INCR @", "3999999999"],
@@ -100,7 +105,7 @@ fn after_the_homes_requests(both: &Datacenters) {
     both.wait_until_equal();
     both.cut();
     ask(home, &column(1, ""));
-    // A scan removes the keys that have expired.
+    // Scan the keys, so that the store removes those that have expired.
     ask_later(home, "SCAN 0 COUNT 1000");
     ask_later(here, &column(2, ""));
     settle(both);

@@ -1,4 +1,5 @@
-//! Local writes under steady loads and in bursts.
+//! Tests the writes that a follower datacenter acknowledges itself, under steady loads and in
+//! bursts.
 
 use std::thread;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Local writes in a following datacenter, on real stores.
+//! Tests *local writes* on real stores. A follower datacenter acknowledges a local write itself,
+//! and sends it to the home later.
 
 mod applications;
 mod commands;
@@ -19,7 +20,8 @@ use crate::order::start_datacenters;
 
 const JOURNAL_BYTES: u64 = 64 << 20;
 
-/// The stores that support local writes, which Redis 6 does not.
+/// The stores to test. Redis 6 is left out, because with it a follower datacenter cannot
+/// acknowledge writes itself.
 fn stores() -> impl Iterator<Item = PathBuf> {
     let each = stores::each().into_iter();
     each.filter(|it| !stores::is_redis_6(it))

@@ -1,4 +1,4 @@
-//! The following datacenter has the newer stores, as during an upgrade.
+//! Tests a follower datacenter that has newer stores than the home, as during an upgrade.
 
 use std::time::Duration;
 
@@ -17,8 +17,8 @@ fn start(series: [&str; 2]) -> Option<Datacenters> {
     Some(both)
 }
 
-/// Cuts the link, and extends the keys' TTLs in the following datacenter while the keys expire at
-/// the home.
+/// Partitions the two datacenters, and extends the keys' TTLs in the follower datacenter while the
+/// keys expire at the home.
 fn outlive_the_home(both: &Datacenters, keys: &[String], change: &str) {
     let [mut following, mut home] = clients(both);
     let expire = |seconds: u32| {
@@ -77,8 +77,8 @@ fn a_value_that_the_homes_store_rejects_is_counted_and_logged() {
     };
     let [mut following, mut home] = clients(&both);
     ask(&mut home, "HSET canary u 1");
-    // Write directly to the follower's stores, because no client request could give them a value
-    // that the home cannot hold.
+    // Write directly to the stores of the follower datacenter, because no client request could give
+    // them a value that the home's older stores cannot hold.
     let lifetime = ["HEXPIRE", "canary", "900", "FIELDS", "1", "u"];
     both.following.configure_stores("replica-read-only", "no");
     eventually("the field has a lifetime", || {

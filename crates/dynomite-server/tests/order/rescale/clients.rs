@@ -1,5 +1,5 @@
-//! What clients notice when keys move between groups. The tests run alone, because load from other
-//! tests could cause an election, which aborts a move.
+//! Tests what clients notice while a rescale migrates keys between tokens. The tests run alone,
+//! because load from other tests could cause an election, which aborts a migration.
 
 use dynomite_rig::{Connection, Groups, NEW, OLD, Reply, alone, eventually, stores, tag_of};
 

@@ -1,8 +1,9 @@
-//! The content of a key, in a form that can be compared between two stores.
+//! Reads the content of a key in a form that can be compared between two stores.
 
 use dynomite_rig::{Connection, Reply};
 
-/// Leaves out everything that depends on the current time, or on the layout in memory.
+/// Reads a key's value and expiry time. It leaves out everything that depends on the current time,
+/// or on the layout in memory.
 pub fn content(store: &mut Connection, key: &str) -> Vec<Reply> {
     let mut found = vec![
         store.ask(&["DEBUG", "DIGEST-VALUE", key]),
@@ -30,9 +31,11 @@ pub fn field_expiries(store: &mut Connection, key: &str) -> Reply {
     store.ask(&words)
 }
 
-/// A stream's description without its entries, its layout and its times.
+/// Reduces a stream's `XINFO` reply to the fields that must be equal in two stores. It drops the
+/// entries, the memory layout and the times.
 fn lasting(reply: &Reply) -> Reply {
-    // The commands that Redis 7.2 replicates do not update a group's count of read entries.
+    // `entries-read` and `lag` are left out, because the commands that Redis 7.2 replicates do not
+    // update a consumer group's count of read entries.
     const OMITTED: [&str; 7] = [
         "entries-read",
         "lag",
@@ -60,7 +63,8 @@ pub fn keys(store: &mut Connection) -> Vec<String> {
     keys
 }
 
-/// Compares all keys except the move's internal keys.
+/// Asserts that two stores have the same keys and values, apart from the internal keys of a key
+/// migration.
 #[track_caller]
 pub fn assert_same(expected: &mut Connection, found: &mut Connection) {
     let [names, found_names] = [&mut *expected, &mut *found].map(|store| {

@@ -1,4 +1,4 @@
-//! A move that cannot succeed says why, and leaves the keys where they were.
+//! Tests that a key migration that cannot succeed reports why, and leaves the keys where they were.
 
 use dynomite_protocol::rescale::FailureCause;
 use dynomite_rig::{Groups, NEW, OLD, Reply, eventually, stores};
@@ -29,7 +29,8 @@ pub fn assert_only_the_command_names(groups: &Groups, key: &str) {
     assert!(named.contains(key), "{named}");
 }
 
-/// Repeats requests until the source's leader reports another failure.
+/// Repeats the requests until the leader of the token that is giving up keys reports that the
+/// current migration has failed.
 fn provoke(groups: &Groups, requests: &str) {
     let (mut client, source) = (groups.client(OLD), groups.leader(OLD));
     eventually("the requests stop the move", || {
@@ -65,7 +66,8 @@ fn a_full_target_fails_the_move_until_it_has_room() {
         groups.hand_over();
         assert_same(&mut groups.store(OLD), &mut target);
 
-        // The other databases stay with the first group, which has no range now.
+        // Databases 1 to 15 must stay with the first token, although that token owns no keys of
+        // database 0 any more.
         groups.sweep();
         client.expect(
             "INCR stays; DBSIZE; SELECT 0; MGET leaves key1",

@@ -1,5 +1,5 @@
-//! Moves of keys under load. The tests run alone, because load from other tests could cause an
-//! election, which aborts a move.
+//! Tests key migrations under load. The tests run alone, because load from other tests could cause
+//! an election, which aborts a migration.
 
 use std::thread;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Moves of a key range between two groups. The test acts as the operator.
+//! Tests the migration of a range of keys from one token's replicas to another's, as in a rescale.
+//! The tests do the operator's part.
 
 pub(super) mod content;
 
@@ -26,7 +27,8 @@ fn ask_all(client: &mut Connection, requests: &str) -> Vec<Reply> {
     client.pipeline(&requests).unwrap()
 }
 
-/// Returns the last reply. A request may fail only if the store does not have its command.
+/// Sends the requests, and returns the last reply. A request may fail only if the store does not
+/// have its command.
 #[track_caller]
 pub(super) fn ask(client: &mut Connection, requests: &str) -> Reply {
     let mut replies = ask_all(client, requests);
@@ -48,7 +50,8 @@ fn repeat(client: &mut Connection, count: usize, request: &str) {
     }
 }
 
-/// Numbers that look random, and are the same in each run.
+/// A deterministic generator of pseudo-random numbers. Each call returns a number below its
+/// argument.
 fn dice(mut state: u64) -> impl FnMut(usize) -> usize {
     move |below| {
         state = state

@@ -1,4 +1,5 @@
-//! Every value arrives as it was, whatever its type and size, and however clients change it.
+//! Tests that a key migration transfers every value intact, whatever its type and size, and however
+//! clients change it meanwhile.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,7 +12,7 @@ use super::{ask, ask_all, dice, repeat, start_groups};
 use crate::is_long;
 use crate::order::repertoire::{REPERTOIRES, play, prepare};
 
-/// With this many elements and [`padding`], a key is large enough to be moved in pieces.
+/// With this many elements and [`padding`], a key is so large that a rescale migrates it in pieces.
 pub const LARGE: usize = 3000;
 pub const LATER: &str = "9000000000000";
 pub const LIBRARY: &str = "FUNCTION LOAD REPLACE #!lua\tname=l\n\
@@ -27,7 +28,8 @@ pub fn fill(client: &mut Connection, prefix: &str, count: usize) {
         ZADD @ranks #.1 #~; XADD @stream 1-# field ~";
     let adds = adds.replace('@', prefix).replace('~', &padding());
     repeat(client, count, &adds);
-    // Some pending entries are trimmed or deleted, and one consumer has no pending entries.
+    // Give the stream awkward consumer groups: some pending entries are trimmed or deleted, and one
+    // consumer has no pending entries.
     let rest = format!(
         "XGROUP CREATE @stream first 0; XGROUP CREATE @stream second 0; \
          XGROUP CREATE @stream idle $; XGROUP CREATECONSUMER @stream idle nobody; \
@@ -97,8 +99,8 @@ fn a_library_from_the_time_of_one_node_gets_its_guard() {
     for program in stores::each() {
         let mut groups = start_groups(&program, 1);
         assert_eq!(ask(&mut groups.client(OLD), "INCR other"), Reply::Number(1));
-        // Load the library directly into the store. The engines already know two nodes, and would
-        // add their check of keys to it.
+        // Load the function library directly into the store, so that it stays unmodified. The
+        // engines already know of two tokens, so they would add their check of keys to the library.
         if ask(&mut groups.store(OLD), LIBRARY) != Reply::of("l") {
             continue;
         }
@@ -116,7 +118,8 @@ fn a_library_from_the_time_of_one_node_gets_its_guard() {
     }
 }
 
-/// `#` is the number of an element, `%` a number that grows, and `~` the padding.
+/// The writes with which a client edits the keys during a migration. `#` is the number of an
+/// element, `%` an increasing number, and `~` the padding.
 const EDITS: &str = "APPEND string %; SETRANGE string #00 %; SETBIT string # 1; \
     RPUSH list % %; LPUSH list %; LPOP list; RPOP list 2; LSET list 7 %; LREM list 1 #~; \
     LINSERT list AFTER #~ %; LMOVE list list LEFT RIGHT; RPOPLPUSH list queue; \
@@ -163,7 +166,8 @@ fn large_keys_move_while_a_client_edits_them() {
                 rounds.load(Ordering::Relaxed) >= goal || editor.is_finished()
             });
         };
-        // At this rate a few edits arrive while the first pieces are read.
+        // Limit the migration's rate, so that a few edits arrive while the first pieces of a key
+        // are being read.
         groups.set_rate(Some(1 << 20));
         groups.begin(&[NEW]);
         eventually("a key has a snapshot", || {
@@ -207,7 +211,8 @@ fn the_copy_of_a_large_key_follows_every_write_command() {
             for case in repertoire.cases().step_by(step) {
                 prepare(&mut client);
                 wait_until_same("COPY");
-                // After this edit the key moves in pieces, and its expiry comes last.
+                // Set a TTL and wait for it to arrive. This edit makes the key migrate in pieces,
+                // and the TTL is sent after the last piece.
                 client.ask(&["PEXPIREAT", "a", LATER]);
                 wait_until_same("PEXPIREAT");
                 for request in case.split(", ") {
@@ -256,7 +261,7 @@ fn a_move_keeps_to_its_rate() {
     groups.begin(&[NEW]);
     let progress = groups.wait_until_copied().progress.unwrap();
     assert_eq!((progress.total_keys, progress.keys), (8000, 8000));
-    // Allow 1 MiB extra, because the first window of data is sent before the rate limit applies.
+    // Allow 1 MiB extra, because the migration sends its first data before the rate limit applies.
     let most = progress.elapsed_ms * RATE / 1000 + (1 << 20);
     assert!((3_000_000..most).contains(&progress.bytes), "{progress:?}");
 }
