@@ -1,4 +1,5 @@
-//! The bucket requests of backup tasks: listing objects, finding backups, and classifying failures.
+//! Sends the requests that backup tasks make to a bucket. Lists objects, finds backups among them,
+//! and classifies failures.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +29,7 @@ pub trait TaskBucket: Send {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskError {
     pub origin: FailureOrigin,
-    /// A `CamelCase` reason, for a status.
+    /// The reason in `CamelCase`, as it appears in a resource's status.
     pub reason: String,
     pub message: String,
 }
@@ -38,7 +39,8 @@ pub enum FailureOrigin {
     NoAnswer,
     /// The bucket has a fault that may be transient.
     Outage,
-    /// The bucket refuses the request. Only other credentials or an administrator can help.
+    /// The bucket refuses the request. Retries fail until the credentials change or an
+    /// administrator acts.
     Refusal,
     /// The bucket does not hold what the task needs.
     Content,
@@ -73,7 +75,8 @@ impl TaskError {
         matches!(self.origin, FailureOrigin::NoAnswer | FailureOrigin::Outage)
     }
 
-    /// Whether the bucket rejects the credentials, which may be about to be replaced.
+    /// Whether the bucket rejects the credentials. That can be temporary, while they are being
+    /// replaced.
     pub fn is_denial(&self) -> bool {
         BUCKET_REFUSALS.contains(&self.reason.as_str())
     }
@@ -103,7 +106,7 @@ pub(crate) async fn request(
     }
 }
 
-/// One page of a listing, and whether more pages follow.
+/// Lists one page of objects. Also returns whether more pages follow.
 pub(crate) async fn page(
     bucket: &mut impl TaskBucket,
     under: &str,
@@ -117,7 +120,8 @@ pub(crate) async fn page(
     }
 }
 
-/// All objects under a prefix and after a key.
+/// Lists all objects whose keys begin with `under` and sort after `start`. Fails if they fill more
+/// than `pages` pages.
 pub(crate) async fn list(
     bucket: &mut impl TaskBucket,
     under: &str,
@@ -140,7 +144,7 @@ pub(crate) async fn list(
     Err(TaskError::content("TooMany", why))
 }
 
-/// The text of the manifest in a directory, if there is a manifest.
+/// Downloads the text of the backup manifest in `directory`; `None` if there is no manifest.
 pub(crate) async fn manifest_text(
     bucket: &mut impl TaskBucket,
     directory: &Directory,
@@ -148,7 +152,7 @@ pub(crate) async fn manifest_text(
     text(bucket, directory.key(BackupObject::Manifest)).await
 }
 
-/// The manifest in a directory, unless it is missing or damaged.
+/// Downloads and parses the backup manifest in `directory`; `None` if it is missing or damaged.
 pub(crate) async fn readable_manifest(
     bucket: &mut impl TaskBucket,
     directory: &Directory,
@@ -176,7 +180,8 @@ async fn text(bucket: &mut impl TaskBucket, key: String) -> Result<Option<String
     }
 }
 
-/// The directories with a manifest in a listing, newest first.
+/// The backup directories among `objects`, newest first. Leaves out directories without a backup
+/// manifest.
 pub(crate) fn backups(prefix: &str, objects: &[ObjectFacts]) -> Vec<Directory> {
     let with_manifest = |object: &ObjectFacts| match find(prefix, &object.key) {
         Found::Ours(directory, BackupObject::Manifest) => Some((directory, object.modified)),
@@ -185,8 +190,8 @@ pub(crate) fn backups(prefix: &str, objects: &[ObjectFacts]) -> Vec<Directory> {
     let mut found: Vec<_> = objects.iter().filter_map(with_manifest).collect();
     found.sort_by_key(|(directory, stored)| {
         let started = directory.id.started();
-        // A backup cannot have begun after its manifest was stored. If it claims so, its clock was
-        // ahead, and the bucket's time is used.
+        // Sort by the bucket's timestamp if a backup claims to have begun after its manifest was
+        // stored. Such a start time came from a clock that was ahead.
         let at = if is_ahead(started, *stored) {
             *stored
         } else {
@@ -197,8 +202,8 @@ pub(crate) fn backups(prefix: &str, objects: &[ObjectFacts]) -> Vec<Directory> {
     found.into_iter().map(|(directory, _)| directory).collect()
 }
 
-/// The first of these backups that was taken from a live ring, as far as is known, and not derived
-/// from the archived log.
+/// The first of these backups that was taken from a live ring, and not rebuilt from the archived
+/// log. A backup whose manifest is unreadable counts as taken from a live ring.
 pub(crate) async fn first_taken<'a>(
     bucket: &mut impl TaskBucket,
     directories: Vec<&'a Directory>,
@@ -213,8 +218,9 @@ pub(crate) async fn first_taken<'a>(
     Ok(None)
 }
 
-/// Removes the backups of rings that have only derived backups from the candidates. Such a ring is
-/// new: it derives a backup from an archived log before it has any data of its own.
+/// If `directories` has backups of several rings, drops each ring that has only *derived* backups,
+/// which were rebuilt from an archived log. Such a ring is new, and has created these backups
+/// before it had any data of its own.
 pub(crate) async fn drop_derived_rings(
     bucket: &mut impl TaskBucket,
     directories: &mut Vec<Directory>,
@@ -231,11 +237,13 @@ pub(crate) async fn drop_derived_rings(
     Ok(())
 }
 
-/// Narrows the candidates to one ring, because several rings may have had the same name. The ring
-/// with the UID `own` is preferred. Among other rings, an administrator must choose.
+/// Keeps the backups of only one ring in `newest_first`, because several rings may have had the
+/// same name. Prefers the ring with the UID `own`. Fails if it would have to choose among other
+/// rings, because an administrator must do that.
 ///
-/// A ring that was recreated without its data takes an automatic base backup at once. So when the
-/// latest data is wanted, automatic backups alone do not give the ring `own` that preference.
+/// With `wants_latest`, the ring `own` is not preferred if it has only the backups that the
+/// operator takes automatically for the log archive. A ring that was recreated without its data
+/// takes such a backup at once.
 pub(crate) fn keep_one_ring(
     newest_first: &mut Vec<Directory>,
     own: &str,

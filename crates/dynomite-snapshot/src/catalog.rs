@@ -1,4 +1,5 @@
-//! The backups in a bucket, and their states.
+//! Lists the backups in a bucket, and gives each a state. The state depends on the backup's
+//! manifest, the file that is uploaded last and lists the backup's objects.
 //!
 //! ```text
 //!  manifest            all its objects listed     state     restorable   retention
@@ -23,21 +24,21 @@ use crate::manifest::Manifest;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ManifestLookup {
     Read(Box<Manifest>),
-    /// The manifest exists but cannot be parsed. Holds the reason.
+    /// The backup's manifest exists but cannot be parsed. Holds the reason.
     Unreadable(String),
     Absent,
-    /// The storage did not answer. Holds the reason.
+    /// The bucket did not answer the request for the manifest. Holds the reason.
     Unknown(String),
 }
 
 #[derive(Debug, Clone, Default)]
 pub struct BucketFacts {
-    /// Objects under the prefix.
+    /// All objects under the configured prefix of the bucket.
     pub listing: Vec<ObjectFacts>,
-    /// The manifests that were requested, both for directories in the listing and for backups known
-    /// from elsewhere.
+    /// For each backup whose manifest was requested, the result of that request. A backup may be
+    /// known from elsewhere, and be missing from `listing`.
     pub manifests: BTreeMap<Directory, ManifestLookup>,
-    /// Backups that did not load when they were verified.
+    /// Backups that failed their verification, because a store could not load them.
     pub refuted: BTreeSet<Directory>,
     /// Backups that are being restored or verified, or that an administrator asked to keep.
     pub in_use: BTreeSet<Directory>,
@@ -60,8 +61,8 @@ pub struct CatalogEntry {
     pub in_use: bool,
     /// Whether an upload into the backup's directory is running.
     pub running: bool,
-    /// Whether its manifest was read, and says that the backup was rebuilt from the archived log
-    /// instead of taken from a live ring.
+    /// Whether the backup was rebuilt from the archived log instead of taken from a live ring.
+    /// False if its manifest was not read.
     pub is_derived: bool,
     pub objects: BTreeMap<String, (u64, Timestamp)>,
 }
@@ -74,15 +75,15 @@ pub enum BackupState {
     /// The backup cannot be restored. Holds the reason.
     Bad(String),
     Running,
-    /// It has no manifest, and no upload is running.
+    /// The backup has no manifest, and no upload is running.
     Failed,
-    /// Its manifest is listed but was not read.
+    /// The bucket lists the backup's manifest, but the manifest was not read.
     Unread,
-    /// Its state is unknown; holds the reason.
+    /// The backup's state is unknown. Holds the reason.
     Unknown(String),
 }
 
-/// A day's files of Dynomite-manager from one rack.
+/// The backup files that Netflix's sidecar, Dynomite-manager, wrote for one rack on one day.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ManagerDay {
     /// The midnight at which that day began.
@@ -119,7 +120,7 @@ impl Catalog {
             .map(|(directory, objects)| CatalogEntry::new(directory, objects, facts))
             .filter(|entry| entry.exists(facts))
             .collect();
-        // Newest first; within one second, any fixed order.
+        // Sort newest first. Break ties by directory, so that the order is deterministic.
         entries.sort_by(|a, b| {
             let time = |entry: &CatalogEntry| entry.directory.id.started();
             time(b).cmp(&time(a)).then(a.directory.cmp(&b.directory))
@@ -142,13 +143,14 @@ impl Catalog {
         &self.entries
     }
 
-    /// The backups of one ring, newest first.
+    /// The backups of the ring with this UID, newest first.
     pub fn of<'a>(&'a self, uid: &'a str) -> impl Iterator<Item = &'a CatalogEntry> {
         let entries = self.entries.iter();
         entries.filter(move |entry| entry.directory.place.uid() == uid)
     }
 
-    /// The daily file sets of Dynomite-manager, newest first.
+    /// The backups that Netflix's sidecar, Dynomite-manager, has written, one for each rack and
+    /// day. The newest comes first.
     pub fn manager_days(&self) -> &[ManagerDay] {
         &self.days
     }
@@ -160,13 +162,14 @@ impl CatalogEntry {
         self.objects.contains_key(&key)
     }
 
-    /// False for a directory that was requested but has no manifest, no objects and no upload.
+    /// Whether there is any trace of this backup. False if its manifest was requested and found
+    /// missing, and it has no objects and no running upload.
     fn exists(&self, facts: &BucketFacts) -> bool {
         let absent = facts.manifests.get(&self.directory) == Some(&ManifestLookup::Absent);
         self.running || !self.objects.is_empty() || !absent
     }
 
-    /// Its manifest, if it can be restored.
+    /// The backup's manifest, if the backup can be restored.
     pub fn manifest(&self) -> Option<&Manifest> {
         match &self.state {
             BackupState::Good(manifest) => Some(manifest),
@@ -174,7 +177,8 @@ impl CatalogEntry {
         }
     }
 
-    /// Keys to delete, manifest first, so that a half-deleted backup never looks complete.
+    /// The keys of the objects to delete with this backup. The manifest comes first, so that a
+    /// half-deleted backup never looks complete.
     pub fn deletion(&self) -> Vec<String> {
         let manifest = self.directory.key(BackupObject::Manifest);
         let others = self.objects.keys().filter(|key| **key != manifest).cloned();
@@ -225,8 +229,9 @@ impl CatalogEntry {
     }
 }
 
-/// Describes the first object of a backup that is missing or has the wrong size. A manifest can
-/// reach another region before its data. `bytes` returns the size of an object.
+/// Describes the first object of a backup that is missing or has the wrong size. That can happen in
+/// a replicated bucket, where the manifest may arrive before the data. `bytes` returns the size of
+/// an object.
 pub fn lacks(
     directory: &Directory,
     manifest: &Manifest,

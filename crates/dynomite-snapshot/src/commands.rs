@@ -22,8 +22,8 @@ use value::Value;
 /// Maximum elements in one command, so that no command blocks a store for long.
 const BATCH: usize = 64;
 
-/// The largest value or function library that is exported, bytes. Exporting it needs several times
-/// as much memory.
+/// The size in bytes of the largest value or function library that is exported. Exporting it needs
+/// several times as much memory.
 pub const LARGEST: usize = 512 << 20;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -36,13 +36,14 @@ pub enum CommandsError {
 
 type NameFilter = Box<dyn Fn(&[u8]) -> bool + Send>;
 
-/// Writes an RDB as commands.
+/// Converts an RDB file to Redis commands as it streams.
 pub struct Commands {
     reader: Reader,
     limit: usize,
-    /// Whether the bytes being read go into `held`.
+    /// Whether the bytes being read are buffered in `held`, because they belong to a value or
+    /// library that is exported.
     is_holding: bool,
-    /// The current value or library, as it is in the file.
+    /// The raw bytes of the value or function library that is being read.
     held: Vec<u8>,
     database: Option<u32>,
     only: Option<NameFilter>,
@@ -95,7 +96,7 @@ impl Commands {
                 _ if !self.is_holding => {}
                 RdbEvent::Ended(RecordKind::Function) => {
                     if let Some(code) = value::text(&self.held, self.limit) {
-                        // `REPLACE` is needed because the snapshots of all tokens have the same
+                        // Use `REPLACE`, because the snapshots of all tokens have the same
                         // libraries.
                         command(out, &[b"FUNCTION", b"LOAD", b"REPLACE", &code]);
                     }
@@ -168,8 +169,8 @@ fn dumped(version: Option<Version>, encoding: u8, bytes: &[u8]) -> Vec<u8> {
     dumped
 }
 
-/// The oldest RDB version that has the type, so that every store that knows the type accepts the
-/// payload.
+/// The RDB version to put into a `DUMP` payload. It is the oldest version that has the value type
+/// `encoding`, so that every store that knows the type accepts the payload.
 fn format_of(version: Option<Version>, encoding: u8) -> u16 {
     match (encoding, version) {
         (0..=15, _) => 9,
@@ -183,7 +184,7 @@ fn format_of(version: Option<Version>, encoding: u8) -> u16 {
     }
 }
 
-/// Appends the RDB version and the checksum.
+/// Completes a `DUMP` payload by appending the RDB version and the checksum.
 fn seal(version: Option<Version>, encoding: u8, dumped: &mut Vec<u8>) {
     dumped.extend_from_slice(&format_of(version, encoding).to_le_bytes());
     let checksum = crc64_of(dumped);

@@ -1,4 +1,5 @@
-//! The formats of a snapshot, and what a verified snapshot holds.
+//! Defines the two formats of a snapshot (one node's data in a backup), and the summary that
+//! verifying a snapshot yields.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,9 +8,9 @@ use crate::sha256::Sha256;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SnapshotFormat {
-    /// Keys and values, which can be counted and filtered.
+    /// An RDB file, whose keys can be counted and filtered.
     Rdb,
-    /// The store's files, which only the store can read.
+    /// A tar archive of a disk store's files, which only the store can read.
     Tar,
 }
 
@@ -23,8 +24,9 @@ impl SnapshotFormat {
         }
     }
 
-    /// The oldest `formatVersion` that supports this format. Using it lets older releases read as
-    /// many backups as possible.
+    /// The oldest `formatVersion` of the backup manifest that supports this snapshot format.
+    /// Backups are written with that version, so that older releases can read as many of them as
+    /// possible.
     pub fn manifest_version(self) -> u32 {
         match self {
             Self::Rdb => 1,
@@ -37,7 +39,7 @@ impl SnapshotFormat {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Contents {
     pub raw: Extent,
-    /// `None` for a tar stream.
+    /// The key counts and other facts of an RDB file; `None` for a tar stream.
     pub rdb: Option<Summary>,
 }
 

@@ -1,4 +1,5 @@
-//! Databases 1 to 15 in backups: how they are numbered, and which group they are restored to.
+//! Decides how Redis databases 1 to 15 are numbered in backups, and which nodes they are restored
+//! to.
 //!
 //! A *group* is the replicas of one token. Only database 0 is sharded, and the *first group* holds
 //! all other databases. A backup uses the database numbers that clients see, not the store's
@@ -15,22 +16,24 @@ use dynomite_protocol::database::{Database, StoreDatabase};
 use crate::limits::MAX_MARKS;
 use crate::rdb::{Counts, RdbKey};
 
-/// The auxiliary RDB field that marks the first group's snapshot. Stores ignore it, whereas older
-/// releases would reject a new field in the manifest.
+/// The name of the auxiliary RDB field that marks the snapshot of the first group, which holds
+/// databases 1 to 15. The marker is in the RDB because stores ignore unknown fields, whereas older
+/// releases would reject a new field in the backup manifest.
 pub const FIRST_GROUP_FIELD: &[u8] = b"dynomite-first-group";
 
-/// The databases that one group holds.
+/// Which Redis databases one replica group (the replicas of one token) holds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum DatabaseShare {
-    /// Clients have only database 0. Keys of other databases are sharded by token too, and keep
-    /// their database numbers.
+    /// The ring's clients can use only database 0. Keys of other databases are sharded by token
+    /// too, and keep their database numbers.
     #[default]
     ByToken,
     /// A token range of database 0.
     Zero,
     /// A token range of database 0, and all other databases.
     All,
-    /// All databases except 0. During a rescale, the first group can be without a token range.
+    /// All databases except 0. This occurs during a rescale, when the replica group that holds
+    /// these databases may have no token range.
     Others,
 }
 
@@ -39,8 +42,8 @@ impl DatabaseShare {
         matches!(self, Self::All | Self::Others)
     }
 
-    /// Whether the group holds all keys or no keys of a database; `None` if each key's token
-    /// decides.
+    /// `Some(true)` if the replica group holds all keys of `database`, and `Some(false)` if it
+    /// holds none. `None` if each key's token decides.
     pub fn holds(self, database: u32) -> Option<bool> {
         match (self, database) {
             (Self::Others, 0) => Some(false),
@@ -57,8 +60,9 @@ impl DatabaseShare {
         }
     }
 
-    /// Estimates how many `bytes` of a snapshot the group holds, as if all keys had one size.
-    /// `of_range` gives the group's part of the bytes that are placed by token.
+    /// Estimates how many of a snapshot's `bytes` the replica group holds, as if all keys had the
+    /// same size. Given the size of the sharded keys, `of_range` returns the part in the group's
+    /// token range.
     pub fn estimate(
         self,
         bytes: u64,
@@ -91,7 +95,7 @@ pub(crate) fn mark(database: u32, name: &[u8]) -> u64 {
 /// strays share their database number with the keys from 16 and 17, which come later in the RDB.
 pub(crate) struct BackupNumbers {
     has_databases: bool,
-    /// The hashes of the strays' names, by database.
+    /// For each database, the hashes of the names of the stray keys seen so far.
     strays: BTreeMap<u32, BTreeSet<u64>>,
 }
 
@@ -103,9 +107,11 @@ impl BackupNumbers {
         }
     }
 
-    /// The number in the backup for the store's database `in_store`. A ring without multiple
-    /// databases never moves its strays, and restores all numbers unchanged. So it merges no
-    /// databases, and renumbers only those that its clients may once have used.
+    /// The number that the store's database `in_store` gets in the backup.
+    ///
+    /// A ring whose clients have only database 0 never moves its stray keys, and restores all
+    /// numbers unchanged. So such a ring renumbers a database only if clients may once have used
+    /// it, and if no stray keys occupy the new number.
     pub(crate) fn of(&self, in_store: u32) -> u32 {
         let is_free = |it: u32| Database::new(it).is_some() && !self.strays.contains_key(&it);
         StoreDatabase(in_store)
@@ -114,7 +120,8 @@ impl BackupNumbers {
             .unwrap_or(in_store)
     }
 
-    /// Records a key of the backup. Returns false if the backup may have that key already.
+    /// Notes that `key` goes into the backup. Returns false if the backup may have that key
+    /// already.
     pub(crate) fn add(&mut self, key: &RdbKey) -> bool {
         let number = self.of(key.database);
         if StoreDatabase(key.database).in_backup().is_none() {

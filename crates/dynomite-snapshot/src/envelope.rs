@@ -1,4 +1,4 @@
-//! Turns an RDB into an object and back: compression, then encryption, as a stream.
+//! Compresses and encrypts an RDB stream into an object for the bucket, and reverses that.
 //!
 //! ```text
 //! RDB ──▶ zstd, one frame ──▶ magic, salt, sealed pieces ──▶ object
@@ -24,8 +24,8 @@ pub use encryption::{EncryptionKey, OVERHEAD, SALT, context};
 /// The zstd level. Higher levels take several times as long and save only a few percent.
 pub const LEVEL: i32 = 1;
 
-/// The settings for data that hardly compresses. The compressor then examines few bytes, and its
-/// buffers stay in the CPU cache.
+/// The zstd settings for data that hardly compresses. They save time, because the compressor
+/// examines few bytes, and its buffers stay in the CPU cache.
 const LIGHT: [CParameter; 2] = [CParameter::CompressionLevel(-20), CParameter::WindowLog(16)];
 
 /// Approximate limit of the bytes that one call returns, so that a small compressed input cannot
@@ -54,7 +54,7 @@ pub enum EnvelopeError {
          replaced, or the key is wrong"
     )]
     Forged(u32),
-    /// The piece counter overflowed.
+    /// The object has so many encrypted pieces that their counter overflowed.
     #[error("no object can be larger than 256 TiB")]
     TooLong,
     #[error("the object ends in the middle")]
@@ -77,12 +77,13 @@ pub struct Unpack {
     open: Option<Open>,
     zstd: Option<Decoder<'static>>,
     step: Vec<u8>,
-    /// Decrypted bytes that wait for decompression, from `taken` on.
+    /// Decrypted bytes. Those from the offset `taken` on still wait for decompression.
     between: Vec<u8>,
     taken: usize,
-    /// The decompressor may have more output without more input.
+    /// Whether the decompressor has filled its output buffer, and so may have more output without
+    /// more input.
     full: bool,
-    /// The compressed data is complete.
+    /// Whether the decompressor has reached the end of the compressed data.
     ended: bool,
     /// Whether the last piece has been decrypted.
     opened: bool,
@@ -119,7 +120,8 @@ pub struct Secret<'a> {
     pub key: &'a EncryptionKey,
     /// A random salt for each object. It must never be reused with the same key.
     pub salt: [u8; SALT],
-    /// Identifies the object, such as by backup and token; decryption needs the same context.
+    /// Bytes that identify the object, such as its backup and its token. Decryption succeeds only
+    /// with the same bytes.
     pub context: &'a [u8],
 }
 
@@ -218,8 +220,8 @@ fn store(
 }
 
 impl Unpack {
-    /// Starts to unpack an object, which contains its salt. Only [`finish`](Self::finish) proves
-    /// that the output is complete.
+    /// Starts to decrypt and decompress an object. The salt is read from the object itself. The
+    /// output is known to be complete only after [`finish`](Self::finish) has succeeded.
     pub fn new(
         compression: Compression,
         secret: Option<(&EncryptionKey, &[u8])>,
@@ -272,8 +274,8 @@ impl Unpack {
         }
     }
 
-    /// After the last byte: appends about [`OUTPUT`] more bytes at most. Call it until it returns
-    /// the object's size and digest.
+    /// Appends the remaining output to `out`, at most about [`OUTPUT`] bytes in each call. After
+    /// the last input, call it until it returns the object's size and digest.
     pub fn finish(&mut self, out: &mut Vec<u8>) -> Result<Option<Extent>, EnvelopeError> {
         if !self.opened {
             if let Some(open) = &mut self.open {

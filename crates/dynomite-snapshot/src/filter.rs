@@ -5,10 +5,10 @@
 //! snapshot of token b ──┴─▶ and that the new node owns ────┘   by the new node
 //! ```
 //!
-//! In a ring of another size, each node needs every snapshot (*source*) that overlaps its range.
-//! Keys that a source held without owning them are left out: the owner's snapshot has them too, and
-//! a store refuses a file that has a key twice. A [`DatabaseShare`] decides which keys of databases
-//! other than 0 are copied.
+//! If a backup is restored to a ring of another size, each node needs every snapshot (*source*)
+//! that overlaps its token range. Keys that a source held without owning them are left out, because
+//! the owner's snapshot has them too, and a store refuses a file that has a key twice. A
+//! [`DatabaseShare`] decides which keys of databases other than 0 are copied.
 
 mod key_choice;
 
@@ -31,7 +31,8 @@ pub enum FilterError {
     /// The key's name is too long to buffer, so its owner cannot be computed.
     #[error("the key at byte {at} is longer than {MAX_HELD} bytes: delete it and back up again")]
     KeyTooLong { at: u64 },
-    /// A later source has a newer RDB version than the header that was already written.
+    /// A later input file has a newer RDB version than the header that was already written to the
+    /// output.
     #[error("a source is written as {later}, the first one as {first}: give the newest one first")]
     Newer { first: Version, later: Version },
 }
@@ -39,32 +40,36 @@ pub enum FilterError {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Filtered {
     pub bytes: u64,
-    /// Keys in the copy.
+    /// Counts of the keys that were copied.
     pub kept: Counts,
-    /// Keys that belong to other nodes.
+    /// The number of keys that were left out because they belong to other nodes.
     pub others: u64,
-    /// Keys in the new node's range that were left out, because their source did not own them.
+    /// The number of keys in the new node's token range that were left out, because the node that
+    /// wrote their snapshot did not own them.
     pub strays: u64,
-    /// Keys in the copy that were chosen by their token.
+    /// The number of copied keys that were chosen by their token, and not by their database.
     pub placed: u64,
-    /// Keys in the copy whose database no client can select.
+    /// The number of copied keys that are in a database that no client can select.
     pub elsewhere: u64,
 }
 
-/// How often a key occurs in all sources, by its mark (a hash of its database and name). Only keys
-/// that occur several times are listed.
+/// For each key that is in several input files, the number of those files. A key is identified by a
+/// hash of its database and name.
 pub type Duplicates = BTreeMap<u64, usize>;
 
-/// Copies one source after the other into one RDB.
+/// Merges several RDB files (the *sources*), one after the other, into one RDB with only the keys
+/// of one node.
 pub struct Filter {
     choice: KeyChoice,
     now: Timestamp,
     reader: Reader,
     route: Route,
-    /// The start of a record, buffered until it is clear whether the record is copied.
+    /// The start of the current RDB record, buffered until it is clear whether the record is
+    /// copied.
     held: Vec<u8>,
     database: u32,
-    /// The source's hint of how many keys follow: all keys, and expiring keys.
+    /// The input file's hint of how many keys its current database has: all keys, and expiring
+    /// keys.
     hint: Option<(u64, u64)>,
     /// The hashes of copied keys since the last `take_marks`; `None` unless `mark_keys` was called.
     marks: Option<Vec<u64>>,
@@ -72,7 +77,7 @@ pub struct Filter {
     output: RdbWriter,
 }
 
-/// Where bytes of the source go.
+/// What happens to the input bytes being read: they are buffered, copied to the output, or dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Route {
     Held,
@@ -81,9 +86,9 @@ enum Route {
 }
 
 impl Filter {
-    /// Starts a copy for the node that owns `target` in a ring that places keys by `placement`.
-    /// `source` is the range of the first source; `None` if it held all keys, such as a store
-    /// outside any ring.
+    /// Starts a copy for the node that owns the token range `target`, in a ring that hashes keys as
+    /// `placement` says. `source` is the token range of the first input file. It is `None` if that
+    /// file may have any key, such as a file from a Redis server outside any ring.
     pub fn new(
         placement: Placement,
         target: Ownership,
@@ -112,25 +117,27 @@ impl Filter {
         }
     }
 
-    /// Records a hash (*mark*) of each copied key that may occur twice. Sources from different
-    /// rings may share keys, and a store refuses a file that has a key twice.
+    /// Makes the filter record a hash (*mark*) of each copied key that may occur twice, so that the
+    /// caller can detect duplicates. Input files from different rings may share keys, and a store
+    /// refuses a file that has a key twice.
     pub fn mark_keys(&mut self) {
         self.marks.get_or_insert_default();
     }
 
-    /// Also keeps the keys that a source would have owned if its ring had no hash tag.
+    /// Declares that the input files may come from a ring without a hash tag. A key is then also
+    /// copied if its input file owns the hash of the key's whole name.
     pub fn sources_are_untagged(&mut self) {
         self.choice.untagged = true;
     }
 
-    /// Copies only this share of the databases, and maps their numbers to a store's internal
-    /// numbers.
+    /// Makes the filter copy only the Redis databases in `share`, and convert their numbers to a
+    /// store's internal database numbers.
     pub fn take_databases(&mut self, share: DatabaseShare) {
         self.choice.share = share;
     }
 
-    /// Copies each of these keys only once: from the first group's snapshot, or else from the last
-    /// source that has it.
+    /// Makes the filter copy each key in `duplicates` only once. It prefers the snapshot of the
+    /// node that held databases 1 to 15, and otherwise the last input file that has the key.
     pub fn resolve(&mut self, duplicates: Duplicates) {
         self.choice.duplicates = duplicates;
     }
@@ -150,8 +157,8 @@ impl Filter {
         &self.output.filtered
     }
 
-    /// Takes the next bytes of the source and appends the copied part to `out`. After an error the
-    /// copy is unusable.
+    /// Consumes the next bytes of the current input file, and appends the copied part to `out`.
+    /// After an error the output is unusable.
     pub fn push(&mut self, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), FilterError> {
         let mut rest = bytes;
         loop {
@@ -179,8 +186,8 @@ impl Filter {
                         self.held.clear();
                     }
                 }
-                // Drop the replication id and offset: filtered data must not continue the source's
-                // replication.
+                // Drop the replication id and offset, because a store that loads filtered data must
+                // not resume the replication stream of the original store.
                 RdbEvent::Aux { name, .. } => {
                     self.choice.source_was_first_group |= name == FIRST_GROUP_FIELD;
                     if first && !name.starts_with(b"repl-") {
@@ -214,8 +221,9 @@ impl Filter {
                     if wanted == KeyFate::Yes {
                         let share = self.choice.share;
                         let is_placed = share.holds(key.database).is_none();
-                        // The ranges of a ring's sources do not overlap, so a key that is chosen by
-                        // its token cannot occur twice.
+                        // Record no hash for a key that was chosen by its token from a ring's
+                        // snapshot. It cannot occur twice, because the token ranges of a ring do
+                        // not overlap.
                         let is_unique = is_placed && self.choice.source.is_some();
                         if let Some(marks) = self.marks.as_mut().filter(|_| key.whole && !is_unique)
                         {
@@ -247,7 +255,7 @@ impl Filter {
         Ok(())
     }
 
-    /// Selects the current database in the copy.
+    /// Writes the RDB record that selects the current database in the output.
     fn select(&mut self, out: &mut Vec<u8>) {
         let (choice, hint) = (&self.choice, self.hint.take());
         if choice.share.holds(self.database).is_some() {
@@ -259,7 +267,8 @@ impl Filter {
         }
     }
 
-    /// Ends the current source and begins the next, whose token range was `source`.
+    /// Ends the current input file and begins the next. `source` is the token range of the next
+    /// file.
     pub fn next(
         &mut self,
         source: Option<Ownership>,
@@ -275,15 +284,15 @@ impl Filter {
         Ok(())
     }
 
-    /// Ends the last source and completes the copy.
+    /// Ends the last input file and completes the output.
     pub fn finish(mut self, out: &mut Vec<u8>) -> Result<Filtered, FilterError> {
         self.end(out)?;
         Ok(self.output.finish(out))
     }
 
     fn end(&mut self, out: &mut Vec<u8>) -> Result<(), FilterError> {
-        // In formats without a checksum, the end is reported only by one more call, which needs no
-        // input.
+        // Call the reader once more without input, because only then does it report the end of an
+        // RDB version that has no checksum.
         self.push(&[], out)?;
         self.reader.finish()?;
         self.output.sources += 1;
@@ -292,8 +301,8 @@ impl Filter {
     }
 }
 
-/// Removes the expiry time, which stores write first, from an entry. Returns whether the entry had
-/// an expiry time.
+/// Removes the expiry time from the raw bytes of a key's RDB record, which begins with that time.
+/// Returns whether the record had an expiry time.
 fn cut_expiry(entry: &mut Vec<u8>) -> bool {
     const MILLISECONDS: u8 = 252;
     const SECONDS: u8 = 253;
@@ -306,11 +315,13 @@ fn cut_expiry(entry: &mut Vec<u8>) -> bool {
     true
 }
 
-/// Routes a record by its first byte; `first` is true in the first source.
+/// Decides from the kind of an RDB record whether to buffer, copy or drop it. `first` is true in
+/// the first input file.
 fn route_of(record: RecordKind, first: bool) -> Route {
     match record {
         RecordKind::Entry | RecordKind::Aux => Route::Held,
-        // Every node has the same libraries, and a store refuses a file that has a library twice.
+        // Copy function libraries only from the first file. Every node has the same libraries, and
+        // a store refuses a file that has a library twice.
         RecordKind::Function | RecordKind::ModuleAux if first => Route::Copied,
         _ => Route::Dropped,
     }
@@ -326,8 +337,8 @@ impl Filtered {
     }
 }
 
-/// Estimates how many keys of a source are copied, assuming an even spread over the ring. A store
-/// uses this hint only to preallocate memory.
+/// Scales an input file's hint of its key counts down to the part that is copied, assuming that
+/// keys are spread evenly over the token space. A store uses this hint only to preallocate memory.
 fn scale(hint: (u64, u64), target: &Ownership, source: Option<&Ownership>) -> (u64, u64) {
     let everything = Ownership::everything();
     let source = source.unwrap_or(&everything);
@@ -342,11 +353,12 @@ fn scale(hint: (u64, u64), target: &Ownership, source: Option<&Ownership>) -> (u
 struct RdbWriter {
     version: Option<Version>,
     digest: crc_fast::Digest,
-    /// How many sources have ended.
+    /// How many input files have been read completely.
     sources: u64,
-    /// The database that was selected last for this source.
+    /// The database that was last selected in the output, while reading the current input file.
     database: Option<u32>,
-    /// The key counts hinted so far, by database. The hints of later sources add to them.
+    /// For each database, the sum of the size hints written so far: all keys, and expiring keys.
+    /// Each input file adds its own hint.
     hinted: BTreeMap<u32, (u64, u64)>,
     filtered: Filtered,
 }
@@ -369,8 +381,8 @@ impl RdbWriter {
         out.extend_from_slice(bytes);
     }
 
-    /// Writes the header for the first source. For a later source, checks that the header's RDB
-    /// version covers it.
+    /// Writes the RDB header for the first input file. For a later file, checks that its data is
+    /// valid in the RDB version of that header.
     fn header(&mut self, version: Version, out: &mut Vec<u8>) -> Result<(), FilterError> {
         let Some(first) = self.version else {
             self.version = Some(version);
@@ -415,7 +427,7 @@ impl RdbWriter {
     }
 }
 
-/// Writes a length as RDB does.
+/// Appends `number` in the variable-length encoding that RDB files use for lengths.
 pub(crate) fn length(out: &mut Vec<u8>, number: u64) {
     match number {
         0..0x40 => out.push(number.to_le_bytes()[0]),

@@ -6,8 +6,8 @@
 //! | other tokens, or another number of nodes | each node loads the keys that it owns from all snapshots that have some |
 //! | data without tokens: a file of any store | each node loads the keys that it owns |
 //!
-//! Racks do not matter: each holds all the data. The first group (the nodes that hold databases 1
-//! to 15) also loads every object that may have keys in those databases.
+//! Racks do not matter, because each holds all the data. The nodes that hold databases 1 to 15 (the
+//! *first group*) also load every object that may have keys in those databases.
 //!
 //! A backup is refused if its ring had a different hash function or hash tag than the target ring.
 //! Data fits only its own kind of store, and a restore onto other tokens needs
@@ -28,8 +28,8 @@ use crate::token_ranges::Ownership;
 
 pub use misfit::Misfit;
 
-/// A full store uses a little more than its limit, and must be able to restore its own data. So
-/// data may exceed the limit by 1/`FULL`.
+/// Data may exceed a store's memory limit by 1/`FULL` of that limit. A full store uses a little
+/// more than its limit, and must still be able to restore its own data.
 const FULL: u64 = 8;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,19 +37,19 @@ pub struct TargetRing {
     pub store_kind: StoreKind,
     /// The tokens, which are the same in each rack.
     pub tokens: Vec<Token>,
-    /// `None` if clients have only database 0.
+    /// The replica group that holds databases 1 to 15; `None` if clients have only database 0.
     pub first_group: Option<FirstGroup>,
     pub placement: Placement,
-    /// Whether the ring accepts a backup that had no hash tag, and re-shards its keys by the ring's
-    /// own tag.
+    /// Whether the ring accepts a backup from a ring without a hash tag. The keys are then
+    /// re-sharded by this ring's hash tag.
     pub takes_untagged: bool,
     /// The newest RDB version that the ring's stores can read; `None` if no store is running.
     pub reads: Option<Version>,
-    /// The releases of its stores, for messages.
+    /// The releases of the ring's stores, for error messages.
     pub stores: BTreeSet<Release>,
     /// Restore only the nodes of these tokens; all nodes if empty.
     pub only: BTreeSet<Token>,
-    /// Memory of one store.
+    /// The memory limit of one store.
     pub memory: Room,
     /// The free disk space of one node, apart from its live data. A node without a volume gets a
     /// part of its `ephemeral-storage` limit.
@@ -57,17 +57,17 @@ pub struct TargetRing {
     pub key_ids: BTreeSet<String>,
 }
 
-/// The group that holds databases 1 to 15.
+/// Identifies the replica group (the replicas of one token) that holds databases 1 to 15.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FirstGroup {
-    /// The group's range ends at this token.
+    /// The replica group's token range ends at this token.
     At(Token),
-    /// The group has this id, and currently no token range.
+    /// The replica group has this id, and currently owns no token range.
     WithoutRange(Token),
 }
 
 impl TargetRing {
-    /// The groups to restore, each with its databases.
+    /// The replica groups to restore, each with the Redis databases that it holds.
     fn wanted(&self, tokens: &BTreeSet<Token>) -> Vec<(Token, DatabaseShare)> {
         let share = |token| match self.first_group {
             None => DatabaseShare::ByToken,
@@ -95,29 +95,31 @@ pub enum Room {
 /// The data that each node loads.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LoadPlan {
-    /// Sorted by token. The nodes of one token load the same data in all racks.
+    /// What the nodes of each token load, sorted by token. All replicas of a token load the same
+    /// data.
     pub nodes: Vec<PlannedLoad>,
-    /// The number of keys that are loaded into a database that no client can select, as far as the
-    /// manifest shows.
+    /// The number of keys that are loaded into a database that no client can select. It is 0 if no
+    /// backup manifest gives key counts.
     pub unreachable: u64,
-    /// Whether the keys may have been placed without the hash tag that the ring has.
+    /// Whether the data may have been sharded without the target ring's hash tag, so that every
+    /// node must read every object.
     pub adds_hash_tag: bool,
 }
 
 /// The data that the nodes of one token load.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlannedLoad {
-    /// The token that ends their range. With [`DatabaseShare::Others`], it is their group's id
-    /// instead.
+    /// The token that ends the nodes' token range. Nodes without a range
+    /// ([`DatabaseShare::Others`]) have the id of their replica group here instead.
     pub token: Token,
     pub databases: DatabaseShare,
     /// Objects to read, in this order.
     pub parts: Vec<Part>,
     /// The token range to keep; `None` if there is one object, and its keys need no filtering.
     pub keep: Option<Ownership>,
-    /// Bytes that are read from the bucket.
+    /// How many bytes are downloaded from the bucket.
     pub download: u64,
-    /// About how many bytes are loaded.
+    /// About how many uncompressed bytes the store loads.
     pub raw: u64,
     /// About how many bytes of memory the loaded data uses.
     pub memory: u64,
@@ -125,25 +127,29 @@ pub struct PlannedLoad {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Part {
-    /// The object's name, as the manifest or the list of files gives it.
+    /// The name of the object to download, as the backup manifest or the list of plain files gives
+    /// it.
     pub object: String,
-    /// The range that its source node owned; `None` if it is not from a ring.
+    /// The token range of the node that wrote the object; `None` if the object may have keys of any
+    /// token.
     pub owned: Option<Ownership>,
 }
 
-/// A verified data file without a manifest, from Dynomite-manager or from any store.
+/// A verified RDB file to restore that has no backup manifest. It comes from Netflix's sidecar
+/// Dynomite-manager, or from any Redis server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct File {
     pub object: String,
-    /// The token of its node, if it is from a ring.
+    /// The token of the node that wrote the file, if the file is from a ring.
     pub token: Option<Token>,
     pub bytes: u64,
     pub rdb: Version,
-    /// The memory that the store reported for it.
+    /// The memory that the data used, as reported by the store that wrote the file.
     pub memory_bytes: Option<u64>,
 }
 
-/// One object with data, from a manifest or from a plain file.
+/// The facts that planning needs about one object to restore. The object is either a snapshot in a
+/// backup, or a plain RDB file.
 struct Material<'a> {
     object: &'a str,
     owned: Option<Ownership>,
@@ -152,9 +158,9 @@ struct Material<'a> {
     raw: u64,
     memory: u64,
     writer: Option<&'a str>,
-    /// `None` for a tar stream.
+    /// The object's RDB version; `None` for a tar stream.
     rdb: Option<Version>,
-    /// Keys by database; `None` without a manifest.
+    /// Key counts by database; `None` for a plain RDB file, which has no backup manifest.
     keys: Option<&'a BTreeMap<u32, Counts>>,
 }
 
@@ -165,8 +171,8 @@ pub fn check_kind(data: StoreKind, ring: StoreKind) -> Result<(), Misfit> {
         .ok_or(Misfit::Kind { data, ring })
 }
 
-/// Checks that a store can read the files in a tar stream. For an RDB, the format version is
-/// checked instead.
+/// Checks that the Kvrocks release `store` can read the files in a tar snapshot. An RDB snapshot
+/// always passes, because its format version is checked elsewhere.
 pub fn check_release(snapshot: &Snapshot, store: Release) -> Result<(), Misfit> {
     let writer = Release::new(Some(Vendor::Kvrocks), &snapshot.source.store_version);
     if snapshot.tar.is_none() || store.reads(writer).is_ok() {
@@ -175,7 +181,7 @@ pub fn check_release(snapshot: &Snapshot, store: Release) -> Result<(), Misfit> 
     Err(Misfit::Release { writer, store })
 }
 
-/// Plans the restore of a backup onto a ring, or returns all obstacles.
+/// Plans the restore of a backup onto a ring, or returns all reasons why it is impossible.
 pub fn fits(manifest: &Manifest, target_ring: &TargetRing) -> Result<LoadPlan, Vec<Misfit>> {
     check_kind(manifest.store_kind(), target_ring.store_kind).map_err(|misfit| vec![misfit])?;
     let mut misfits = Vec::new();
@@ -197,9 +203,11 @@ pub fn fits(manifest: &Manifest, target_ring: &TargetRing) -> Result<LoadPlan, V
     plan(materials.collect(), target_ring, adds_hash_tag, misfits)
 }
 
-/// Plans the restore of files without a manifest, or returns all obstacles. Files with tokens must
-/// cover all tokens of one ring. Two things are assumed here and checked during the load: the keys
-/// are placed as in the target ring, and files without tokens share no key.
+/// Plans the restore of plain RDB files, which have no backup manifest, or returns all reasons why
+/// it is impossible. If the files have tokens, they must cover all tokens of one ring.
+///
+/// The plan assumes that the keys were hashed as in the target ring, and that files without tokens
+/// share no key. Both assumptions are checked during the load.
 pub fn fits_files(files: &[File], target_ring: &TargetRing) -> Result<LoadPlan, Vec<Misfit>> {
     check_kind(StoreKind::Redis, target_ring.store_kind).map_err(|misfit| vec![misfit])?;
     let tokens: Vec<Token> = files.iter().filter_map(|file| file.token).collect();
@@ -223,7 +231,8 @@ pub fn fits_files(files: &[File], target_ring: &TargetRing) -> Result<LoadPlan, 
         rdb: Some(file.rdb),
         keys: None,
     });
-    // Files do not say whether their ring had a hash tag.
+    // If the target ring accepts data without a hash tag, assume that these files had none, because
+    // plain files do not record it.
     let adds_hash_tag =
         tokens.len() > 1 && target_ring.takes_untagged && target_ring.placement.hash_tag.is_some();
     plan(materials.collect(), target_ring, adds_hash_tag, misfits)
@@ -238,10 +247,10 @@ impl<'a> Material<'a> {
             stored: snapshot.stored.bytes,
             raw: snapshot.raw.bytes,
             memory: match snapshot.tar {
-                // The files stay on the volume, and are not loaded into memory.
+                // A tar snapshot needs no memory, because its files stay on the volume.
                 Some(_) => 0,
-                // Without a reported value, use the file's size. Data usually needs more memory
-                // than that, and never much less.
+                // If the store reported no memory use, estimate it by the file's size. Data usually
+                // needs more memory than that, and never much less.
                 None => snapshot.memory_bytes.unwrap_or(snapshot.raw.bytes),
             },
             writer: Some(&snapshot.source.store_version),
@@ -259,7 +268,8 @@ fn plan(
 ) -> Result<LoadPlan, Vec<Misfit>> {
     let data_tokens = materials.iter().filter_map(|part| part.token).collect();
     if adds_hash_tag {
-        // Any object may have keys for any token.
+        // Forget the objects' token ranges, because with the new hash tag any object may have keys
+        // for any token.
         for material in &mut materials {
             (material.owned, material.token) = (None, None);
         }
@@ -322,8 +332,8 @@ fn plan(
     })
 }
 
-/// The obstacle, if `needed` exceeds the capacity `room` by more than 1/`beyond` of it. A `beyond`
-/// of 0 allows no excess.
+/// Checks that `needed` bytes fit into the capacity `room`, and returns the problem if they do not.
+/// They may exceed the capacity by 1/`beyond` of it. A `beyond` of 0 allows no excess.
 fn lack_of(
     what: &'static str,
     room: &Room,
@@ -346,8 +356,8 @@ fn lack_of(
     }
 }
 
-/// Checks the hash function and the hash tag. Returns whether the keys must be re-sharded, because
-/// the backup's ring had no hash tag.
+/// Checks that the backup and the target ring have the same hash function and hash tag. Returns
+/// whether the keys must be re-sharded because only the target ring has a hash tag.
 fn check_hash_and_tag(
     manifest: &Manifest,
     target_ring: &TargetRing,
@@ -359,7 +369,8 @@ fn check_hash_and_tag(
     };
     match manifest.ring.placement() {
         Ok(placement) if placement == target_ring.placement => {}
-        // The only token of a ring owns every key, however keys are hashed.
+        // Accept a different hash function or tag if both rings have one token, because that token
+        // owns every key anyway.
         Ok(_) if manifest.ring.tokens.len() == 1 && target_ring.tokens.len() == 1 => {}
         Ok(placement) if placement == untagged && target_ring.takes_untagged => return true,
         Ok(placement) => misfits.push(Misfit::Placement {
@@ -400,12 +411,12 @@ fn load(
         })
         .collect();
     if parts.is_empty() {
-        // A first group without a range still loads one object, so that its old keys are replaced
-        // and it gets the function libraries.
+        // Nodes without a token range may need no object. Load the smallest anyway, so that their
+        // old keys are replaced and they get the function libraries.
         parts.extend(materials.iter().min_by_key(|part| part.stored));
     }
-    // The copy gets its header and its functions from the first part, so the newest RDB version
-    // comes first.
+    // Put the newest RDB version first, because the merged RDB gets its header and its function
+    // libraries from the first object.
     parts.sort_by_key(|part| (std::cmp::Reverse(part.rdb), !is_in_range(part), part.token));
     for part in &parts {
         if let Some((reads, rdb)) = target_ring.reads.zip(part.rdb)
@@ -453,12 +464,12 @@ fn load(
 }
 
 impl Material<'_> {
-    /// The keys in database `first` and above, if a manifest counts them.
+    /// The number of keys in database `first` and above; `None` if no backup manifest counts them.
     fn keys_from(&self, first: u32) -> Option<u64> {
         Some(Counts::from_database(self.keys?, first))
     }
 
-    /// Estimates how many of the object's `bytes` belong to `target`.
+    /// Estimates how many of the object's `bytes` belong to the token range `target`.
     fn share(&self, bytes: u64, target: Option<&Ownership>) -> u64 {
         let Some(target) = target else { return bytes };
         let everything = Ownership::everything();

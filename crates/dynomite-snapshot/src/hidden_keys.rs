@@ -1,8 +1,10 @@
-//! Removes the keys that no client sees from a snapshot as it streams, so that no backup has them.
+//! Filters a snapshot as it streams, so that a backup contains no keys that are invisible to
+//! clients.
 //!
-//! These *hidden keys* are the engine's own records: a follower's applied log position, and the
-//! ledger and the overlays that track local writes. In a rescaled ring they also include keys that
-//! belong to other tokens, and the engine's records of key moves.
+//! These *hidden keys* are the engine's bookkeeping. One holds the *applied position*, the last log
+//! entry that a follower has applied. Others track local writes, which a datacenter has
+//! acknowledged before the home ordered them. A rescaled ring also hides keys that belong to other
+//! tokens, and the keys that track key migrations.
 //!
 //! Databases are renumbered to the numbers that clients see. All other bytes stay as they are,
 //! except for the checksum.
@@ -20,14 +22,15 @@ use crate::limits::MAX_HELD;
 use crate::rdb::{Checksum, RdbError, RdbEvent, RdbKey, Reader, RecordKind, crc64};
 use crate::token_ranges::Ownership;
 
-/// An upper bound on the size of the applied position's value.
+/// The most bytes that are read from the key in which a follower stores the position of its last
+/// applied log entry.
 const MAX_POSITION: usize = 1024;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RemoverError {
     #[error(transparent)]
     Rdb(#[from] RdbError),
-    /// The copy may have a key twice, and no store would load it.
+    /// The filtered RDB may have a key twice in this database, and no store would load it.
     #[error(
         "database {0} may have a key twice, because the leader has not yet moved the keys of an \
          older release: back up again when the ring is Ready"
@@ -40,11 +43,12 @@ enum Fate {
     Unknown,
     Kept,
     Removed,
-    /// Removed, but its value is remembered.
+    /// The key holds the position of the last applied log entry. It is removed, but its value is
+    /// remembered.
     StoredPosition,
 }
 
-/// Copies an RDB without its hidden keys.
+/// Copies an RDB without the keys that clients cannot see, such as the engine's bookkeeping.
 pub struct HiddenKeyRemover {
     /// In a rescaled ring, how keys are hashed, and the token range that this node owns.
     range: Option<(Placement, Ownership)>,
@@ -54,16 +58,18 @@ pub struct HiddenKeyRemover {
     reader: Reader,
     digest: crc_fast::Digest,
     database: StoreDatabase,
-    /// Whether the current record is kept. Its bytes are buffered in `held` while that is unknown.
+    /// Whether the current RDB record is kept. Its bytes are buffered in `held` while that is
+    /// unknown.
     fate: Fate,
     held: Vec<u8>,
-    /// The value of the applied position, as the RDB has it.
+    /// The raw value of the removed key that holds the position of the last applied log entry.
     applied_position: Vec<u8>,
 }
 
 impl HiddenKeyRemover {
-    /// Only a ring with a home datacenter has overlays of local writes. In other rings, the
-    /// overlays' database may hold imported keys, which are kept.
+    /// Creates a remover. With `has_home`, it also removes the *overlays*: the database in which
+    /// the engine keeps the values of local writes until they arrive in the home's log. In a ring
+    /// without a home, that database may hold imported keys, which are kept.
     pub fn new(
         range: Option<(Placement, Ownership)>,
         has_home: bool,
@@ -83,7 +89,8 @@ impl HiddenKeyRemover {
         }
     }
 
-    /// The applied position that was removed, once it has been read.
+    /// The position of the last log entry that the store had applied, once the key with that
+    /// position has been read.
     pub fn applied_position(&self) -> Option<AppliedPosition> {
         let mut value = ValueReader::new(&self.applied_position, MAX_POSITION);
         AppliedPosition::parse(&value.text()?).filter(|_| value.at_end())
@@ -130,7 +137,7 @@ impl HiddenKeyRemover {
                     self.held.clear();
                     self.fate = Fate::Removed;
                 }
-                // Only the checksum follows.
+                // Buffer the rest, which is only the checksum, so that it can be replaced.
                 Some(RdbEvent::Began(RecordKind::End)) => {
                     out.append(&mut self.held);
                     self.fate = Fate::Unknown;
@@ -157,7 +164,7 @@ impl HiddenKeyRemover {
                     self.fate = Fate::Kept;
                 }
                 None | Some(RdbEvent::Began(_) | RdbEvent::Key(_)) => {}
-                // A record has ended.
+                // An RDB record has ended, so write any of its bytes that are still buffered.
                 Some(event) => {
                     if let RdbEvent::Database(database) = event {
                         self.database = StoreDatabase(database);
@@ -241,7 +248,8 @@ mod tests {
         Ok(all)
     }
 
-    /// An RDB with the applied position's name in database 0, and these keys in database 1.
+    /// An RDB with `keys` in database 1. Database 0 has a user's key with the same name as the
+    /// engine's key for the applied log position.
     fn rdb(keys: &[&str]) -> Vec<u8> {
         rdb_with(&[POSITION_KEY], keys)
     }

@@ -1,4 +1,4 @@
-//! The keys of a backup's objects: builds them and parses them.
+//! Builds and parses the object keys under which backups are stored in a bucket.
 //!
 //! ```text
 //! PREFIX/NAMESPACE/CLUSTER/UID/20261120T000000Z-00c0ffee00c0ffee-before-upgrade/manifest.json
@@ -19,10 +19,10 @@ use jiff::tz::TimeZone;
 
 use crate::contents::SnapshotFormat;
 
-/// The longest name or UID that Kubernetes allows.
+/// The maximum length of a name or UID in Kubernetes.
 const MAX_NAME: usize = 253;
 
-/// The format of a start time; it sorts as text in time order.
+/// The format of a backup's start time in an object key. Sorting such texts sorts them by time.
 const START: &str = "%Y%m%dT%H%M%SZ";
 
 /// Name of the manifest in the directory of its backup.
@@ -30,7 +30,7 @@ const MANIFEST: &str = "manifest.json";
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LayoutError {
-    /// A name that could not be parsed from a key again.
+    /// A name that cannot be part of an object key, because the key could not be parsed again.
     #[error(
         "{what} `{text}` cannot be part of an object's key: use 1 to 253 letters, digits, `-`, `.` \
          and `_`, not only dots"
@@ -41,12 +41,12 @@ pub enum LayoutError {
         "prefix `{0}` cannot begin an object's key: use names with `/` between, as in `team/backups`"
     )]
     Prefix(String),
-    /// The year does not have four digits.
+    /// The year of a backup's start time does not have four digits.
     #[error("a backup cannot begin at {0}")]
     Start(Timestamp),
 }
 
-/// The location of one ring's backups.
+/// The location of one ring's backups in a bucket.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Place {
     prefix: String,
@@ -63,7 +63,7 @@ pub struct BackupId {
     name: String,
 }
 
-/// The location of one backup.
+/// The location of one backup in a bucket.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Directory {
     pub place: Place,
@@ -72,12 +72,13 @@ pub struct Directory {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum BackupObject {
-    /// The manifest, which makes the backup complete.
+    /// The backup's manifest, which lists its snapshots. It is written last, and marks the backup
+    /// as complete.
     Manifest,
     /// The data of one token.
     Snapshot {
         token: Token,
-        /// Counts the attempts, from 0.
+        /// The number of the upload attempt that wrote this object, from 0.
         attempt: u32,
         format: SnapshotFormat,
         compressed: bool,
@@ -85,18 +86,18 @@ pub enum BackupObject {
     },
 }
 
-/// The meaning of a key in a bucket.
+/// What an object in a bucket is, judging by its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Found {
     Ours(Directory, BackupObject),
     Manager(ManagerFile),
-    /// Any other object. It is never touched.
+    /// An object that belongs to no backup. The operator never touches it.
     Foreign,
 }
 
-/// A backup file of Dynomite-manager, `BASE/DATACENTER/RACK/TOKEN/MILLISECONDS`. Its first bytes
-/// show whether it is an RDB or an append-only file. A node writes at most one file a day, named
-/// after the preceding midnight.
+/// A backup file of Netflix's sidecar Dynomite-manager, with the key
+/// `BASE/DATACENTER/RACK/TOKEN/MILLISECONDS`. Its first bytes show whether it is an RDB or an
+/// append-only file. A node writes at most one file a day, named after the preceding midnight.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ManagerFile {
     pub datacenter: String,
@@ -139,7 +140,7 @@ impl Place {
         })
     }
 
-    /// The prefix of all keys; empty, or without a trailing `/`.
+    /// The user's prefix for all object keys, without a trailing `/`. It may be empty.
     pub fn prefix(&self) -> &str {
         &self.prefix
     }
@@ -148,7 +149,7 @@ impl Place {
         &self.uid
     }
 
-    /// The prefix of the keys of the ring's archived log, with a trailing slash.
+    /// The prefix of the object keys of the ring's archived log, with a trailing slash.
     pub fn log(&self) -> String {
         let mut beside = self.clone();
         beside.cluster.push_str("_log");
@@ -157,7 +158,7 @@ impl Place {
 }
 
 impl fmt::Display for Place {
-    /// The prefix of the ring's keys, with a trailing slash.
+    /// Writes the prefix of the object keys of the ring's backups, with a trailing slash.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !self.prefix.is_empty() {
             write!(f, "{}/", self.prefix)?;
@@ -181,7 +182,7 @@ impl BackupId {
         })
     }
 
-    /// When it began, in whole seconds.
+    /// When the backup began, in whole seconds.
     pub fn started(&self) -> Timestamp {
         self.started
     }
@@ -198,7 +199,8 @@ impl BackupId {
         let started = started.to_zoned(TimeZone::UTC).ok()?.timestamp();
         let suffix = u64::from_str_radix(suffix, 16).ok()?;
         let id = Self::new(started, suffix, name).ok()?;
-        // Accept only the canonical spelling, so that equal backups have equal keys.
+        // Accept only the canonical spelling, so that one backup cannot have two different object
+        // keys.
         (id.to_string() == text).then_some(id)
     }
 }
@@ -211,7 +213,7 @@ impl fmt::Display for BackupId {
 }
 
 impl fmt::Display for BackupObject {
-    /// The last part of the key.
+    /// Writes the object's file name, which is the last part of its key in the bucket.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Manifest => f.write_str(MANIFEST),
@@ -259,14 +261,14 @@ pub(crate) fn strip<'a>(text: &'a str, suffix: &str) -> (&'a str, bool) {
 }
 
 impl fmt::Display for Directory {
-    /// The prefix of the backup's keys, with a trailing slash.
+    /// Writes the prefix of the backup's object keys, with a trailing slash.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}{}/", self.place, self.id)
     }
 }
 
-/// The `N` in `CLUSTER.base.HASH-N`. That is the name of a base backup, which the operator takes
-/// only for the point-in-time archive.
+/// Returns `N` if `name` has the form `CLUSTER.base.HASH-N`. The operator gives such names to the
+/// base backups that it takes only for point-in-time recovery.
 pub fn base_number(cluster: &str, name: &str) -> Option<u32> {
     let (hash, number) = name
         .strip_prefix(cluster)?
@@ -276,7 +278,8 @@ pub fn base_number(cluster: &str, name: &str) -> Option<u32> {
 }
 
 impl Directory {
-    /// Whether the operator has taken this backup only as a base for the point-in-time archive.
+    /// Whether the operator has taken this backup on its own, only as a base backup for
+    /// point-in-time recovery.
     pub(crate) fn is_automatic(&self) -> bool {
         base_number(&self.place.cluster, &self.id.name).is_some()
     }

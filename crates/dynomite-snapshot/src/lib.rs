@@ -1,5 +1,6 @@
-//! Snapshots and backups, without IO: reading and re-sharding RDB streams, manifest, object layout,
-//! catalog and retention, compression and encryption.
+//! Implements snapshots and backups, without any IO. It reads and re-shards RDB streams, and
+//! compresses and encrypts them. It also defines how backups are stored in a bucket, and decides
+//! which to keep.
 //!
 //! # Layers
 //!
@@ -8,14 +9,14 @@
 //! | module | job |
 //! |---|---|
 //! | `task` | The procedures that list, search and delete in a bucket. |
-//! | `retention` | Which backups and segments may be deleted. |
+//! | `retention` | Decides which backups and archived log segments may be deleted. |
 //! | `log` | The archive of the log, for a restore to a point in time. |
-//! | `bucket` | The requests of those procedures. |
+//! | `bucket` | The bucket requests that the procedures in `task` send. |
 //! | `catalog` | The backups in a bucket. |
-//! | `manager_files` | Backup files of Dynomite-manager. |
-//! | `fit` | Whether a backup fits a ring. |
+//! | `manager_files` | Chooses among the backup files of Netflix's sidecar, Dynomite-manager. |
+//! | `fit` | Checks whether a backup can be restored onto a ring, and plans how. |
 //! | `transfer`, `envelope` | Compression and encryption, to an object and back. |
-//! | `manifest`, `layout` | The manifest of a backup, and the keys of its objects. |
+//! | `manifest`, `layout` | The file that describes a backup, and the keys of the backup's objects. |
 //! | `commands` | A snapshot as Redis commands. |
 //! | `hidden_keys` | Removes the engine's own keys, and the leftovers of a rescale, from a snapshot. |
 //! | `filter`, `token_ranges` | Re-shards a snapshot. |
@@ -25,8 +26,9 @@
 //! | `rdb` | Reads and verifies an RDB stream. |
 //! | `sha256`, `future_times`, `limits` | Digests, recorded times that lie in the future, and memory limits. |
 //!
-//! Everything accepts its input in chunks of any size, and buffers only a bounded part of it.
-//! Times, random suffixes, keys and salts are arguments.
+//! Everything accepts its input in chunks of any size, and buffers only a bounded part of it. The
+//! caller passes in times, random values and encryption keys, because this crate reads no clock and
+//! generates no random numbers.
 
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]

@@ -1,5 +1,5 @@
-//! Chooses a consistent set of backup files from Netflix's Dynomite-manager, one for each token of
-//! the old ring.
+//! Chooses a consistent set of backup files to import, one for each token of the old ring.
+//! Dynomite-manager, the sidecar of Netflix's Dynomite, wrote these files.
 //!
 //! ```text
 //! BASE/DATACENTER/RACK/TOKEN/MILLISECONDS     one file a day for each node, named after the preceding midnight
@@ -7,9 +7,9 @@
 //! wanted: a day, or the newest ──▶ one file for each token of the old ring, from any of its racks
 //! ```
 //!
-//! Nothing in the bucket records which tokens the old ring had. So every token with a file counts,
-//! unless the restore lists the tokens. Omitting a token loses data, and including a token that the
-//! ring dropped long ago brings back obsolete data.
+//! Nothing in the bucket records which tokens the old ring had. So every token that has a file is
+//! assumed to belong to the ring, unless the restore lists the tokens. Omitting a token loses data,
+//! and including a token that the ring dropped long ago brings back obsolete data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,22 +24,22 @@ use crate::layout::{Found, ManagerFile, find};
 /// saving time.
 const SAME_DAY_WINDOW: SignedDuration = SignedDuration::from_hours(25);
 
-/// The most tokens that a message lists.
+/// The most tokens that an error message lists.
 const NAMED: usize = 5;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Wanted {
     pub datacenter: String,
-    /// The rack; any rack if absent.
+    /// The rack whose files are used; any rack if absent.
     pub rack: Option<String>,
-    /// The day. If absent, the newest file of each token is used.
+    /// The day whose files are used. If absent, the newest file of each token is used.
     pub day: Option<Date>,
     /// The tokens of the old ring; if empty, all tokens that have files.
     pub tokens: BTreeSet<Token>,
 }
 
 impl Wanted {
-    /// The prefix of the wanted files.
+    /// The prefix of the object keys of the wanted files.
     pub(crate) fn under(&self, base: &str) -> String {
         let rack = self.rack.as_ref().map(|rack| format!("{rack}/"));
         format!("{base}/{}/{}", self.datacenter, rack.unwrap_or_default())
@@ -73,17 +73,17 @@ pub enum NoFiles {
     Apart { old: String, from: Date, to: Date },
 }
 
-/// The day that a file is named after. The machines used their local midnight, in zones from UTC-11
-/// to UTC+12, so the nearest UTC midnight gives the day.
+/// The day on which a backup file was written. The file is named after the local midnight of its
+/// machine. In time zones from UTC-11 to UTC+12, the nearest UTC midnight begins the same day.
 pub fn day(file: &ManagerFile) -> Date {
     let noon = file.day.saturating_add(SignedDuration::from_hours(12));
     let noon = noon.unwrap_or(file.day);
-    // At UTC+12, local midnight is noon UTC of the day before.
+    // Adding 12 hours also works at UTC+12, where local midnight is noon UTC of the day before.
     noon.to_zoned(TimeZone::UTC).date()
 }
 
-/// Chooses one file for each token, sorted by token. Among equally new files, the first rack wins:
-/// every rack holds all the data.
+/// Chooses one backup file for each token, sorted by token. Among equally new files, it takes that
+/// of the first rack by name. Any rack will do, because every rack holds all the data.
 pub fn choose<'k>(
     base: &str,
     keys: impl IntoIterator<Item = &'k str>,
@@ -213,7 +213,8 @@ mod tests {
         of_rack.rack = Some("d".to_owned());
         let d = vec![key("d", 1, SUNDAY), key("d", 2, SUNDAY)];
         assert_eq!(chosen(&keys, &of_rack), Ok(d));
-        // Rack c lacks a token: its data would be lost, so this is an error.
+        // Choosing rack c must fail, because it has no file for one token, whose data would be
+        // lost.
         of_rack.rack = Some("c".to_owned());
         let why = chosen(&keys, &of_rack).expect_err("one is missing");
         assert!(

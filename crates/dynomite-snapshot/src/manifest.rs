@@ -1,5 +1,5 @@
-//! The manifest: the contents of a backup. It is written last, so its presence marks the backup as
-//! complete.
+//! Reads and writes the *manifest*, the file that describes a backup and lists its snapshots. It is
+//! written last, so its presence marks the backup as complete.
 //!
 //! It is JSON in one canonical form. Parsing is strict, because a restore relies on it: an unknown
 //! field, a duplicate token or a digest of the wrong length makes the manifest unusable.
@@ -24,38 +24,38 @@ pub use validation::Flaw;
 
 /// The newest manifest format that this release can read.
 pub const FORMAT_VERSION: u32 = 3;
-/// The first format with [`Snapshot::log`] and [`Backup::time`].
+/// The first manifest format that has [`Snapshot::log`] and [`Backup::time`].
 const FORMAT_WITH_LOG: u32 = 3;
 
-/// A backup of a whole ring.
+/// Describes a backup of a whole ring.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Manifest {
-    /// See [`Manifest::version_for`].
+    /// The oldest manifest format that can describe this backup. See [`Manifest::version_for`].
     pub format_version: u32,
     pub backup: Backup,
     pub ring: RingShape,
-    /// One for each token, by ascending token.
+    /// One snapshot for each token, by ascending token.
     pub snapshots: Vec<Snapshot>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Backup {
-    /// The name of its directory: a [`BackupId`](crate::layout::BackupId).
+    /// The name of the backup's directory, which is a [`BackupId`](crate::layout::BackupId).
     pub id: String,
-    /// When it began; later writes may be missing.
+    /// When the backup began. Later writes may be missing from it.
     pub started_at: Timestamp,
     /// When its last snapshot was complete.
     pub finished_at: Timestamp,
     pub operator_version: String,
-    /// Present in a backup that was derived from the archived log: the point in time that its data
-    /// represents.
+    /// The point in time that the data represents, if the backup was rebuilt from the archived log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<Timestamp>,
 }
 
-/// The shape of a ring, as far as it decides where keys are.
+/// The identity of the ring that was backed up, and the settings that decide which node holds a
+/// key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct RingShape {
@@ -64,7 +64,7 @@ pub struct RingShape {
     pub namespace: String,
     pub uid: String,
     pub datacenter: String,
-    /// Racks; each holds all the data.
+    /// The names of the racks. Each rack holds all the data.
     pub racks: Vec<String>,
     /// The number of nodes in each rack, which is also the number of tokens.
     pub nodes_per_rack: u32,
@@ -84,37 +84,38 @@ pub struct RingShape {
 pub struct Snapshot {
     #[serde(with = "as_number")]
     pub token: Token,
-    /// The name of its object, which is in the same directory as the manifest.
+    /// The name of the object with the data. It is in the same directory as the backup manifest.
     pub object: String,
     /// The size and digest of the object, after compression and encryption.
     pub stored: Extent,
     /// The size and digest of the RDB or the tar stream itself.
     pub raw: Extent,
-    /// Whether the store had written a checksum of its own.
+    /// Whether the store had written a checksum at the end of the RDB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checksum: Option<Checksum>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rdb: Option<Version>,
-    /// Present for a tar stream, instead of `rdb` and `checksum`.
+    /// Present if the snapshot is a tar stream. `rdb` and `checksum` are then absent.
     #[serde(rename = "archive", default, skip_serializing_if = "Option::is_none")]
     pub tar: Option<TarFacts>,
-    /// Keys by database. The keys in a tar stream are not counted.
+    /// Key counts by database. The keys in a tar stream are not counted.
     pub keys: BTreeMap<u32, Counts>,
     /// The number of function libraries.
     pub functions: u64,
-    /// Bytes of memory that the store reported for it.
+    /// How many bytes of memory the data used, as the store reported it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
     pub source: SourceNode,
-    /// The position from which the archived log continues this snapshot.
+    /// The snapshot's position in the log. A point-in-time restore replays the archived entries
+    /// after it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log: Option<LogPosition>,
     pub compression: Compression,
-    /// Applied after the compression.
+    /// How the object was encrypted after its compression, if at all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Encryption>,
     pub started_at: Timestamp,
-    /// When its object was complete.
+    /// When the snapshot's upload was complete.
     pub finished_at: Timestamp,
 }
 
@@ -122,12 +123,13 @@ pub struct Snapshot {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LogPosition {
-    /// The group's id. After a rescale, it may differ from the snapshot's token.
+    /// The replica group's id. After a rescale, it may differ from the snapshot's token.
     #[serde(with = "as_number")]
     pub group: Token,
-    /// The last entry that the snapshot has. That entry is committed.
+    /// The last log entry whose writes are in the snapshot. That entry is committed.
     pub cursor: Cursor,
-    /// The timestamp of that entry, or of the next entry that has a timestamp.
+    /// The timestamp of the entry `cursor`. If that entry has none, the timestamp of the next entry
+    /// that has one.
     pub time: Timestamp,
 }
 
@@ -169,11 +171,11 @@ pub enum Compression {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Encryption {
     pub cipher: Cipher,
-    /// The key's id, chosen by its owner.
+    /// The encryption key's id, which the user has chosen.
     pub key_id: String,
 }
 
-/// An authenticated encryption of frames.
+/// The authenticated encryption scheme of an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Cipher {
     /// AES-256-GCM in frames of the STREAM construction, with a key derived for each object.
@@ -197,7 +199,7 @@ pub enum ManifestError {
         field: String,
         why: String,
     },
-    /// All contradictions between its fields.
+    /// The manifest's fields contradict each other. Holds all contradictions.
     #[error("{}: {DAMAGED}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
     Flaws(Vec<Flaw>),
 }
@@ -205,7 +207,8 @@ pub enum ManifestError {
 const DAMAGED: &str = "the manifest was changed or damaged after it was written, so use another \
                        backup or another copy of this one";
 
-/// The one field that every format version has.
+/// The one field that every version of the backup manifest has. It is parsed first, to recognise a
+/// newer format.
 #[derive(Deserialize)]
 pub(crate) struct VersionOnly {
     #[serde(rename = "formatVersion")]
@@ -213,8 +216,8 @@ pub(crate) struct VersionOnly {
 }
 
 impl Manifest {
-    /// The oldest format that can describe this backup. Using it lets older releases read as many
-    /// backups as possible.
+    /// The oldest manifest format that can describe this backup. Writing that format lets older
+    /// releases read as many backups as possible.
     pub fn version_for(backup: &Backup, snapshots: &[Snapshot]) -> u32 {
         if backup.time.is_some() || snapshots.iter().any(|it| it.log.is_some()) {
             return FORMAT_WITH_LOG;
@@ -223,8 +226,8 @@ impl Manifest {
         format.unwrap_or(SnapshotFormat::Rdb).manifest_version()
     }
 
-    /// Whether the backup was rebuilt from the archived log, for an earlier point in time. It then
-    /// never counts as a recent backup.
+    /// Whether the backup was rebuilt from the archived log, for an earlier point in time. Such a
+    /// backup never counts as recent, because its data is older than its start time.
     pub fn is_derived(&self) -> bool {
         self.backup.time.is_some()
     }
@@ -272,7 +275,8 @@ impl Manifest {
         self.snapshots.first().map_or_default(Snapshot::store_kind)
     }
 
-    /// Keys of all tokens and databases; `None` if they were not counted.
+    /// The number of keys in all tokens and databases; `None` for a backup of tar snapshots, whose
+    /// keys are not counted.
     pub fn keys(&self) -> Option<u64> {
         let counts = Counts::sum(self.snapshots.iter().flat_map(|it| it.keys.values()));
         self.snapshots
@@ -289,7 +293,7 @@ impl Manifest {
         })
     }
 
-    /// Bytes of all objects but the manifest.
+    /// The total size of the backup's snapshots in the bucket.
     pub fn stored_bytes(&self) -> u64 {
         let stored = self.snapshots.iter().map(|snapshot| snapshot.stored.bytes);
         stored.fold(0, u64::saturating_add)
@@ -336,12 +340,12 @@ impl Snapshot {
             .map_or(SnapshotFormat::Rdb, |_| SnapshotFormat::Tar)
     }
 
-    /// The kind of store that wrote it, and that can load it.
+    /// The kind of store that wrote this snapshot. Only that kind can load it.
     pub fn store_kind(&self) -> StoreKind {
         self.tar.map_or(StoreKind::Redis, |tar| tar.store_kind)
     }
 
-    /// Keys of all databases.
+    /// The key counts of all databases, summed.
     pub fn counts(&self) -> Counts {
         Counts::sum(self.keys.values())
     }

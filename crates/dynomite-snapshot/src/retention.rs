@@ -1,8 +1,8 @@
-//! The task that deletes `orphaned_objects`, `needless_segments`, and the backups that `policy`
-//! expires.
+//! Runs the task that cleans up a bucket. It deletes expired backups (`policy`), leftovers of
+//! failed uploads (`orphaned_objects`), and old segments of the archived log (`needless_segments`).
 //!
-//! Decisions rest on manifests that are read again from the bucket. A backup is deleted only after
-//! a newer good backup was seen.
+//! Each run reads the backups' manifests from the bucket again, and decides from them. A backup is
+//! deleted only after a newer good backup was seen.
 
 mod needless_segments;
 mod orphaned_objects;
@@ -23,35 +23,38 @@ use crate::manifest::Manifest;
 
 pub use policy::{Policy, RetentionDecision};
 
-/// How many of the newest and of the oldest manifests one round reads. Later rounds reach the others.
+/// One round of the cleanup reads only this many of the newest and of the oldest backup manifests.
+/// Later rounds reach the others.
 const NEWEST: usize = 50;
 const OLDEST: usize = 100;
 /// The most pages that a listing reads. A page has a thousand objects.
 const PAGES: usize = 1000;
 
-/// The input of retention for one ring in one store.
+/// The input of the task that deletes one ring's expired backups in one backup store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RetentionOrder {
     /// The location of the ring's backups.
     pub ring: Place,
-    /// The retention policy. If this and `log` are both absent, only orphaned objects are deleted.
+    /// The retention policy for backups. If this and `log` are both absent, only leftovers of
+    /// failed uploads are deleted.
     pub policy: Option<Policy>,
-    /// The retention of the archived log. If absent, the log is not trimmed, and no backup is kept
-    /// for it.
+    /// How long the archived log is kept. If absent, no log is deleted, and no backup is kept as a
+    /// base for the log.
     pub log: Option<LogRetention>,
-    /// The time from which ages count.
+    /// The current time, from which the ages of backups are computed.
     pub now: Timestamp,
     /// Backups that are being restored or verified, or that must be kept.
     pub in_use: BTreeSet<Directory>,
     /// Backups that are being taken.
     pub running: BTreeSet<Directory>,
-    /// Backups that failed their verification. They do not count towards the policy, and are not
-    /// deleted.
+    /// Backups that failed their verification. They do not count as one of the backups that the
+    /// policy keeps, and they are not deleted.
     pub refuted: BTreeSet<Directory>,
-    /// Backups to report as deleted if they have no manifest. An earlier run may have deleted them,
-    /// and been interrupted before it reported that.
+    /// Backups that the caller believes to exist. Each is reported as deleted if its manifest is
+    /// missing. An earlier run may have deleted it, and been interrupted before it reported that.
     pub recorded: BTreeSet<Directory>,
-    /// Whether the nodes support [`BucketAction::Expire`], which reports locked objects.
+    /// Whether the nodes support [`BucketAction::Expire`], a deletion that reports the objects
+    /// which the bucket has locked against deletion.
     pub can_expire: bool,
 }
 
@@ -59,9 +62,10 @@ pub struct RetentionOrder {
 pub struct RetentionReport {
     /// The backups that no longer exist.
     pub gone: BTreeSet<Directory>,
-    /// The newest backup and its fault, if that fault blocks the deletion of all older backups.
+    /// Set if no backup may be deleted because the newest backup is not good. Holds that backup and
+    /// what is wrong with it.
     pub waits_for: Option<(Directory, String)>,
-    /// The keys that the bucket refuses to delete.
+    /// The keys of the objects that the bucket refuses to delete.
     pub locked: BTreeSet<String>,
     /// Whether the bucket keeps deleted objects as old versions.
     pub versions_kept: bool,
@@ -92,8 +96,8 @@ pub(crate) async fn retain(
             .chain(&log.replayed)
             .cloned(),
     );
-    // Delete backups before their segments, so that no restore chooses a base whose log is being
-    // deleted.
+    // Delete backups before the log segments that follow them, so that no restore chooses a base
+    // backup whose log is being deleted.
     let mut report = retain_backups(bucket, &order, &survey.manifests).await?;
     if report.waits_for.is_none() {
         log.trim(bucket, &survey, &order, &mut report).await?;
@@ -101,15 +105,16 @@ pub(crate) async fn retain(
     Ok(report)
 }
 
-/// Deletes expired backups and orphaned objects. `known` has the manifests that this run has
-/// already read.
+/// Deletes expired backups and leftovers of failed uploads. `known` has the backup manifests that
+/// this run has already read.
 async fn retain_backups(
     bucket: &mut impl TaskBucket,
     order: &RetentionOrder,
     known: &BTreeMap<Directory, Manifest>,
 ) -> Result<RetentionReport, TaskError> {
     let mut report = RetentionReport::default();
-    // The loop ends, because each round either adds to `gone` or is the last.
+    // Repeat until nothing more expires. The loop ends, because each round either adds a backup to
+    // `report.gone` or is the last.
     let catalog = loop {
         let catalog = read_catalog(bucket, order, known).await?;
         let (policy, log) = (order.policy.unwrap_or_default(), order.log.as_ref());
@@ -126,8 +131,8 @@ async fn retain_backups(
         entries.retain(|entry| {
             expired.contains(&entry.directory) && !report.gone.contains(&entry.directory)
         });
-        // Delete manifests first, so that a half-deleted backup never looks complete. A backup
-        // whose manifest is locked stays intact.
+        // Delete each backup's manifest first, so that a half-deleted backup never looks complete.
+        // If the bucket refuses to delete a manifest, leave that backup intact.
         let manifest = |entry: &&CatalogEntry| entry.directory.key(BackupObject::Manifest);
         let manifests: Vec<String> = entries.iter().map(manifest).collect();
         expire(bucket, order, &manifests, &mut report).await?;
@@ -161,8 +166,8 @@ async fn retain_backups(
     Ok(report)
 }
 
-/// Reads the catalog. If no backup can be deleted, only directories that may hold orphaned objects
-/// are read.
+/// Lists the ring's backups and reads their manifests. If the task deletes no backups, it checks
+/// only recent directories without a listed manifest, which may hold leftovers of failed uploads.
 async fn read_catalog(
     bucket: &mut impl TaskBucket,
     order: &RetentionOrder,
@@ -218,7 +223,8 @@ async fn read_manifest(
     })
 }
 
-/// Deletes objects, and reports what the bucket keeps.
+/// Deletes objects. Notes in `report` which of them the bucket has locked, and whether the bucket
+/// keeps old versions.
 async fn expire(
     bucket: &mut impl TaskBucket,
     order: &RetentionOrder,

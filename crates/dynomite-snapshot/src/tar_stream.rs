@@ -1,4 +1,5 @@
-//! The files of a `RocksDB` checkpoint as one stream: a tar archive without directories.
+//! Writes and reads the files of a `RocksDB` checkpoint as one stream, which is a tar archive
+//! without directories.
 //!
 //! Reading is stricter than `tar`, because a restore writes these files to a node's volume. An
 //! archive has only regular files with `RocksDB`'s names, in ascending order.
@@ -12,14 +13,15 @@ use crate::sha256::Sha256;
 
 const BLOCK: usize = 512;
 
-/// The usual limit on the size of the write-ahead logs in a checkpoint. A store first flushes
-/// larger logs into tables.
+/// The usual limit on the size of the write-ahead logs in a `RocksDB` checkpoint. If the logs are
+/// larger, the store first flushes them into SST files.
 const LOGS: u64 = 128 << 20;
 
 /// The end marker that follows the last file.
 pub const END: &[u8] = &[0; 2 * BLOCK];
 
-/// The file that points to a database's manifest. Without it, `RocksDB` creates an empty database.
+/// The name of the file that points `RocksDB` to its `MANIFEST` file. Without it, `RocksDB` creates
+/// an empty database.
 pub const CURRENT: &str = "CURRENT";
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -53,7 +55,7 @@ fn check_name(name: &str) -> Result<(), TarError> {
     Err(TarError::Name(name.to_owned()))
 }
 
-/// The bytes before a file's content.
+/// Builds the tar header that precedes the content of a file with this name and size.
 pub fn header(name: &str, bytes: u64) -> Result<[u8; BLOCK], TarError> {
     check_name(name)?;
     let mut header = Header::new_gnu();
@@ -66,24 +68,25 @@ pub fn header(name: &str, bytes: u64) -> Result<[u8; BLOCK], TarError> {
     Ok(*header.as_bytes())
 }
 
-/// The bytes after a file's content.
+/// The zeros that follow a file of this size, to fill its last tar block.
 pub fn padding(bytes: u64) -> &'static [u8] {
     let length = bytes.wrapping_neg() % BLOCK as u64;
     &END[..usize::try_from(length).unwrap_or_default()]
 }
 
-/// The disk space that a tar stream of this size needs until a store has opened it. The store
-/// shares the unpacked tables without copying them. But it needs a copy of the write-ahead logs,
-/// and writes those into new tables.
+/// The disk space needed to unpack a tar stream of this size and open it in a store. The store uses
+/// the unpacked SST files without copying them. But it copies the write-ahead logs, and also writes
+/// their content into new SST files.
 pub fn room_to_load(bytes: u64) -> u64 {
     bytes.saturating_add(2 * bytes.min(LOGS))
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum TarEvent<'a> {
-    /// A file begins. Its name is safe to join to a directory.
+    /// A file with this name begins. The name has been validated, so it is safe to append to a
+    /// directory's path.
     File(String),
-    /// The next bytes of that file.
+    /// The next bytes of the current file.
     Content(&'a [u8]),
 }
 

@@ -1,8 +1,10 @@
-//! Bucket tasks: the procedures that list, read, decide and delete in a bucket.
+//! Defines *bucket tasks*: procedures of several requests that find, inspect or delete backups in a
+//! bucket.
 //!
-//! The planner orders a task, the operator runs it through a node's sidecar, and a later reconcile
-//! pass sees the result. A task keeps no progress outside the bucket, so an interrupted task starts
-//! again. Only the names of an archive's segments are cached.
+//! The operator's planner requests a task, and the operator runs it through a node's sidecar. A
+//! later reconciliation sees the result. A task keeps no progress outside the bucket, so an
+//! interrupted task starts again from the beginning. Only the listing of the archived log is
+//! cached.
 
 mod search;
 
@@ -19,18 +21,19 @@ use crate::retention::{RetentionOrder, RetentionReport, retain};
 pub use crate::bucket::{FailureOrigin, NoAnswer, TaskBucket, TaskError};
 pub use search::{BackupChoice, BackupSearch, Choice};
 
-/// A job in a bucket.
+/// A procedure that the operator runs against a backup bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BucketTask {
     /// Send one request. Returns [`TaskOutput::Answer`].
     Request(BucketAction),
-    /// Delete the objects of a backup, its manifest first. Returns [`TaskOutput::Removed`].
+    /// Delete a backup's objects except those in `keep`, beginning with its manifest. Returns
+    /// [`TaskOutput::Removed`].
     Remove {
         directory: String,
         keep: Vec<String>,
     },
-    /// List the backups with a manifest under the path `under`, which is within the store's
-    /// `prefix`. Returns [`TaskOutput::Backups`].
+    /// List the backups that have a manifest. Only the path `under` is listed, which lies within
+    /// the backup store's `prefix`. Returns [`TaskOutput::Backups`].
     ListBackups { prefix: String, under: String },
     /// Find the backup for a restore. Returns [`TaskOutput::Chosen`].
     Search(BackupSearch),
@@ -38,11 +41,12 @@ pub enum BucketTask {
     SearchTime(TimeSearch),
     /// List the periods that can be restored. Returns [`TaskOutput::Windows`].
     Windows(WindowsOrder),
-    /// Read the headers of the RDB files with these keys. Returns [`TaskOutput::Files`].
+    /// Read the headers of the RDB files with these object keys. Returns [`TaskOutput::Files`].
     InspectFiles(Vec<String>),
-    /// Choose files of Dynomite-manager, and read their headers. Returns [`TaskOutput::Files`].
+    /// Choose among the backup files of Netflix's sidecar Dynomite-manager, and read their headers.
+    /// Returns [`TaskOutput::Files`].
     FindManagerFiles { base: String, wanted: Wanted },
-    /// Delete expired backups and orphaned objects. Returns [`TaskOutput::Retained`].
+    /// Delete expired backups and leftovers of failed uploads. Returns [`TaskOutput::Retained`].
     Retain(Box<RetentionOrder>),
 }
 
@@ -51,7 +55,7 @@ pub enum TaskOutput {
     /// The answer to a single request; never [`BucketAnswer::Failed`].
     Answer(BucketAnswer),
     Removed,
-    /// Directories with a manifest, newest first.
+    /// The directories of the backups that have a manifest, newest first.
     Backups(Vec<Directory>),
     Chosen(Box<Choice>),
     Moment(Box<Result<Moment, TimeRefusal>>),
@@ -61,23 +65,25 @@ pub enum TaskOutput {
     Retained(RetentionReport),
 }
 
-/// An RDB file without a manifest, as its header describes it.
+/// What the header of a plain RDB file says about it. Such a file has no backup manifest that
+/// describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileHead {
     pub key: String,
-    /// The token, for a file of Dynomite-manager.
+    /// The token of the node that wrote the file, if it is a backup from Netflix's
+    /// Dynomite-manager.
     pub token: Option<Token>,
     pub bytes: u64,
-    /// The format, such as `REDIS0009`.
+    /// The RDB version, such as `REDIS0009`.
     pub rdb: String,
     /// When the store began to save the file.
     pub saved_at: Option<Timestamp>,
-    /// The memory that the store used.
+    /// How much memory the store used when it saved the file.
     pub memory_bytes: Option<u64>,
 }
 
 impl BucketTask {
-    /// Runs the task up to its first failure.
+    /// Runs the task, and stops at the first request that fails.
     pub async fn run(
         &self,
         bucket: &mut impl TaskBucket,

@@ -1,4 +1,4 @@
-//! Which keys a node of a ring owns, as ranges of tokens.
+//! Computes which keys a node owns, as ranges of key hashes (tokens).
 
 use dynomite_protocol::token::Token;
 
@@ -11,7 +11,8 @@ pub struct Ownership {
 }
 
 impl Ownership {
-    /// The range of `own` in a rack with these tokens, which may or may not include `own`.
+    /// The range of the node with the token `own`, in a rack with `tokens`. `tokens` need not
+    /// include `own`.
     pub fn new(tokens: &[Token], own: Token) -> Self {
         let others = || tokens.iter().map(|token| token.0).filter(|t| *t != own.0);
         let below = others().filter(|token| *token < own.0).max();
@@ -25,7 +26,8 @@ impl Ownership {
         Self { ranges }
     }
 
-    /// The whole ring: the range of a store outside any ring.
+    /// The whole token space. A Redis server outside any ring has this range, because it may hold
+    /// any key.
     pub fn everything() -> Self {
         Self::new(&[], Token(0))
     }

@@ -1,4 +1,5 @@
-//! Streams a snapshot from a store to an object and back, and verifies it in both directions.
+//! Streams a snapshot from a store to an object in a bucket and back, and verifies it in both
+//! directions.
 
 use jiff::Timestamp;
 
@@ -15,7 +16,7 @@ pub enum TransferError {
     Rdb(#[from] rdb::RdbError),
     #[error(transparent)]
     Tar(#[from] TarError),
-    /// The object cannot be packed or unpacked.
+    /// Compression, encryption, or their reversal has failed.
     #[error(transparent)]
     Envelope(#[from] envelope::EnvelopeError),
     #[error("the object is encrypted with key `{0}`, which is not available")]
@@ -67,17 +68,18 @@ impl ContentVerifier {
 }
 
 impl Manifest {
-    /// The encryption [`context`] of one of the backup's objects.
+    /// The text that identifies one of the backup's snapshots when its encryption key is derived.
+    /// See [`context`].
     pub fn context(&self, snapshot: &Snapshot) -> Vec<u8> {
         context(&self.ring.uid, &self.backup.id, snapshot.token)
     }
 }
 
-/// Verifies a snapshot from a store, and packs it into an object.
+/// Verifies a snapshot as a store sends it, and compresses and encrypts it for the upload.
 pub struct SnapshotEncoder {
     verifier: ContentVerifier,
-    /// `None` if the object is the plain snapshot. The snapshot's digest is then also the object's
-    /// digest.
+    /// Compresses and encrypts; `None` if neither is wanted. The snapshot's digest is then also the
+    /// uploaded object's digest.
     pack: Option<Pack>,
 }
 
@@ -103,8 +105,8 @@ impl SnapshotEncoder {
         self.verifier.bytes()
     }
 
-    /// Takes bytes from the store and returns the bytes to upload: either `raw`, or the new content
-    /// of `out`. After an error the object must not be completed.
+    /// Consumes bytes from the store and returns the bytes to upload: either `raw` itself, or the
+    /// new content of `out`. After an error, the caller must not complete the upload.
     pub fn push<'a>(
         &mut self,
         raw: &'a [u8],
@@ -119,8 +121,9 @@ impl SnapshotEncoder {
         Ok(out)
     }
 
-    /// After the store's last byte: appends the rest of the object. Returns the contents and
-    /// the object's size and digest. Only now may the object be completed.
+    /// Call this after the store's last byte. Appends the rest of the object to `out`, and returns
+    /// a summary of the snapshot and the object's size and digest. The caller may complete the
+    /// upload only after this has succeeded.
     pub fn finish(self, out: &mut Vec<u8>) -> Result<(Contents, Extent), TransferError> {
         let contents = self.verifier.finish()?;
         let stored = match self.pack {
@@ -131,10 +134,11 @@ impl SnapshotEncoder {
     }
 }
 
-/// Unpacks an object into the snapshot for a store, and verifies it against the manifest.
+/// Decrypts and decompresses a downloaded snapshot, and verifies its size and digest against the
+/// backup manifest.
 pub struct SnapshotDecoder {
     snapshot: Snapshot,
-    /// `None` if the object is the plain snapshot.
+    /// Decrypts and decompresses; `None` if the object is neither encrypted nor compressed.
     unpack: Option<Unpack>,
     verifier: Option<ContentVerifier>,
     /// How many bytes of the object were consumed.
@@ -153,7 +157,8 @@ impl SnapshotDecoder {
         Self::of(snapshot, &manifest.context(snapshot), key, now)
     }
 
-    /// Like [`new`](Self::new), from one manifest entry and the [`context`] of its object.
+    /// Like [`new`](Self::new), but without the whole backup manifest. The caller passes the
+    /// snapshot's encryption [`context`] instead.
     pub fn of(
         snapshot: &Snapshot,
         context: &[u8],
@@ -176,9 +181,9 @@ impl SnapshotDecoder {
         })
     }
 
-    /// Consumes bytes of `object` and appends a bounded part of the snapshot to `raw`. Call it until
-    /// `object` is empty. The output may be staged, but loaded only after [`finish`](Self::finish)
-    /// succeeds.
+    /// Consumes bytes of `object` and appends a bounded part of the snapshot to `raw`. Call it
+    /// until `object` is empty. The caller may save the output, but must not let a store load it
+    /// before [`finish`](Self::finish) has succeeded.
     pub fn push(&mut self, object: &mut &[u8], raw: &mut Vec<u8>) -> Result<(), TransferError> {
         let before = object.len();
         let from = raw.len();
@@ -189,7 +194,8 @@ impl SnapshotDecoder {
             *object = &[];
         }
         self.taken += (before - object.len()) as u64;
-        // Stop early instead of downloading a wrong object to its end.
+        // Fail as soon as the object is larger than expected, instead of downloading a wrong object
+        // to its end.
         if self.taken > self.snapshot.stored.bytes {
             return Err(differ(
                 "the object's size",
@@ -200,7 +206,8 @@ impl SnapshotDecoder {
         self.verify(&raw[from..])
     }
 
-    /// After the object's last byte: appends more of the snapshot. Call it until it returns the contents.
+    /// Appends more of the snapshot to `raw`. After the object's last byte, call this until it
+    /// returns the summary of the verified snapshot.
     pub fn finish(&mut self, raw: &mut Vec<u8>) -> Result<Option<Contents>, TransferError> {
         let from = raw.len();
         let packed = match &mut self.unpack {
@@ -272,7 +279,7 @@ mod tests {
         EncryptionKey::new([3; 32])
     }
 
-    /// Builds an object from a real RDB file, and a manifest for it.
+    /// Encodes a real RDB file for upload, and builds a backup manifest for it.
     fn upload(compression: Compression, encrypted: bool) -> (Manifest, Vec<u8>) {
         let mut manifest = manifest(&[5]);
         let (key, context) = (key(), manifest.context(&manifest.snapshots[0]));
@@ -362,8 +369,8 @@ mod tests {
     #[test]
     fn a_valid_object_with_other_content_is_refused() {
         let (manifest, _) = upload(Compression::None, false);
-        // Another file of the same length, which is valid by itself: its checksum is zeroed, which
-        // means "not written".
+        // Substitute a different file that has the same length and is a valid RDB. Zeroing the
+        // checksum does that, because 0 means "no checksum".
         let mut other = REDIS_7.to_vec();
         let end = other.len() - 8;
         other[end..].fill(0);

@@ -1,5 +1,5 @@
-//! Snapshots of real stores are re-sharded or converted to commands, loaded again, and compared key
-//! by key.
+//! Tests that no key changes when a real store's snapshot is re-sharded or converted to commands,
+//! and then loaded again.
 //!
 //! Runs with every store that `DYNOMITE_STORES` lists (paths separated by colons), or else with the
 //! `redis-server` and `valkey-server` on the `PATH`. On a machine without any store, the tests
@@ -21,8 +21,8 @@ use dynomite_snapshot::rdb::{Checksum, Summary, ValueType, Verifier};
 use dynomite_snapshot::token_ranges::Ownership;
 use jiff::Timestamp;
 
-/// Creates values of every type, in sizes below and above the thresholds at which stores change the
-/// encoding.
+/// A Lua script that creates values of every type. Their sizes lie both below and above the
+/// thresholds at which stores change the encoding.
 const FILL: &str = r"
 for i = 1, 400 do
   local n = tostring(i)
@@ -51,8 +51,8 @@ redis.call('SETBIT', 'bitmap', 20000000, 1)
 return redis.call('DBSIZE')
 ";
 
-/// Lists all keys with their types and expiry times. Before Redis 7, it lists only whether a key
-/// expires.
+/// A Lua script that lists all keys with their types and expiry times. Before Redis 7, it lists
+/// only whether a key expires.
 const LIST: &str = r"
 local cursor, found = '0', {}
 repeat

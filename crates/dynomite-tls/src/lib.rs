@@ -1,8 +1,9 @@
-//! The cryptography of all TLS connections.
+//! Chooses the cryptography provider that all TLS connections use.
 
 use rustls::crypto::CryptoProvider;
 
-/// The algorithms of `ring`, which also encrypts backups. They include no post-quantum key exchange.
+/// The TLS algorithms of the Rust crate `ring`, which also encrypts backups. They include no
+/// post-quantum key exchange.
 #[expect(
     deprecated,
     reason = "the provider with post-quantum algorithms would add a second crypto library to every pod"

@@ -1,4 +1,5 @@
-//! The command line. The comments on its types are the help texts.
+//! Defines the plugin's command line. Clap prints the doc comments of these types as the `--help`
+//! text.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -41,7 +42,8 @@ impl Arguments {
             })
     }
 
-    /// With `--time`, the first positional argument of `restore` is the ring, not a backup.
+    /// Corrects the parsed arguments of `restore --time`. That form takes no backup, so its first
+    /// positional argument is the ring.
     fn with_ring_of_restore(mut self) -> Result<Self, clap::Error> {
         if let Command::Restore(asked) = &mut self.command
             && asked.time.is_some()
@@ -489,7 +491,8 @@ impl Command {
     }
 }
 
-/// Validates a name, because names become parts of URLs and arguments of kubectl.
+/// Validates a Kubernetes name, because the plugin puts names into URLs and into arguments of
+/// kubectl.
 pub(crate) fn name(text: &str) -> Result<String, &'static str> {
     let is_letter = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     let is_name =

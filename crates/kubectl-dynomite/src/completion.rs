@@ -1,6 +1,6 @@
-//! Shell completion through kubectl's plugin mechanism, which works for every shell: kubectl runs a
-//! program named `kubectl_complete-dynomite` with the typed words, and reads one candidate from
-//! each line.
+//! Provides shell completion through kubectl's plugin mechanism, which works for every shell.
+//! kubectl runs a program named `kubectl_complete-dynomite` with the typed words, and reads one
+//! candidate from each line of its output.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -17,7 +17,7 @@ use crate::kubernetes::Kubernetes;
 use crate::{output, ring};
 
 const PROGRAM: &str = "kubectl_complete-dynomite";
-/// The last line, which tells the shell to offer no file names.
+/// The last line of the completion output. It tells the shell to offer no file names.
 const NO_FILES: &str = ":4";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 

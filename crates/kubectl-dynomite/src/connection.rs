@@ -1,4 +1,5 @@
-//! The flags that say how to reach the cluster. kubectl interprets most of them.
+//! Defines the flags that say how to reach the Kubernetes cluster. The plugin passes most of them
+//! on to kubectl.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -42,8 +43,8 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// The connection for another context. It drops the server and the credentials of the command
-    /// line, because they are not meant for another cluster.
+    /// The connection settings for another kubeconfig context. They omit any server and credentials
+    /// given on the command line, because those are not meant for another cluster.
     pub(crate) fn in_context(&self, context: &str) -> Self {
         let mut other = self.clone();
         other.context = Some(context.to_owned());
@@ -56,7 +57,7 @@ impl Connection {
         !self.further.0.is_empty()
     }
 
-    /// A kubectl command with this cluster and user.
+    /// Builds a kubectl command that uses the same cluster and user as the plugin.
     pub(crate) fn kubectl(&self) -> Command {
         let mut command =
             Command::new(std::env::var_os("KUBECTL_PATH").unwrap_or_else(|| "kubectl".into()));
@@ -72,7 +73,8 @@ impl Connection {
     }
 }
 
-/// The given [`OPTIONS`] and [`SWITCHES`], with their values.
+/// The flags from [`OPTIONS`] and [`SWITCHES`] that the user gave, with their values. They are
+/// passed on to kubectl.
 #[derive(Clone)]
 struct FurtherFlags(Vec<(&'static str, String)>);
 
@@ -116,7 +118,8 @@ impl FromArgMatches for FurtherFlags {
     }
 }
 
-/// As in kubectl, a number without a unit counts seconds, and zero is no limit.
+/// Parses `--request-timeout`. As in kubectl, a number without a unit counts seconds, and zero
+/// means no limit.
 fn time_limit(text: &str) -> Result<Duration, &'static str> {
     let seconds = text.parse().map(Duration::from_secs);
     let limit = seconds.or_else(|_| duration(text))?;

@@ -1,4 +1,4 @@
-//! Parses the times that a user types, and checks whether the archive can restore them.
+//! Parses the times that a user types, and checks whether the ring's archived log can restore them.
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use dynomite_api::crd::{RestoreWindow, TIME_LATEST};
@@ -7,14 +7,14 @@ use jiff::{SignedDuration, Span, SpanRelativeTo, Timestamp};
 use crate::ring::Ring;
 use crate::{output, text, view};
 
-/// The tolerance at the ends of a restorable window. The status rounds those ends inwards to whole
-/// seconds, and only the operator knows the exact ends.
+/// How far a time may lie outside a restorable period and still be accepted. The status rounds the
+/// ends of such a period inwards to whole seconds, and only the operator knows the exact ends.
 const ROUNDING_MARGIN: SignedDuration = SignedDuration::from_secs(1);
 const UNLISTED: &str =
     "The list of windows can be an hour old: if you have repaired the archive, add --unlisted";
 
 /// Parses a time with its zone, or a duration before `now`. The result is truncated to
-/// milliseconds, which is the log's resolution.
+/// milliseconds, the resolution of timestamps in the archived log.
 pub(crate) fn parse(text: &str, now: Timestamp) -> Result<Timestamp> {
     let relative = || {
         if text == "now" {
@@ -33,14 +33,16 @@ pub(crate) fn parse(text: &str, now: Timestamp) -> Result<Timestamp> {
     Ok(Timestamp::from_millisecond(time.as_millisecond())?)
 }
 
-/// The backup store that holds the ring's archive.
+/// The name of the backup store to which the ring archives its log. Fails if the ring archives no
+/// log.
 pub(crate) fn log_store(ring: &Ring) -> Result<&str> {
     ring.spec().backup_log_store().with_context(|| {
         format!("ring {} does not archive its writes: restore a whole backup from `kubectl dynomite backups`, and set spec.backup.log for the future", ring.name())
     })
 }
 
-/// Checks the value of `--time`, and tells the user how it was understood. `None` is the latest time.
+/// Parses the value of `--time`, checks that it can be restored, and tells the user how it was
+/// understood. Returns `None` for `latest`.
 pub(crate) fn restorable(ring: &Ring, text: &str, is_unlisted: bool) -> Result<Option<Timestamp>> {
     log_store(ring)?;
     let newest = ring.status().and_then(|it| view::windows(it).pop());

@@ -1,4 +1,4 @@
-//! Results go to standard output. Notes and questions go to standard error.
+//! Prints results to standard output, and notes and questions to standard error.
 
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal as _, Write as _};
@@ -9,7 +9,8 @@ use serde::Serialize;
 
 use crate::text::{is_control, plain};
 
-/// The reader of a pipe has exited, as `head` does. That does not count as a failure.
+/// The error when standard output is a pipe whose reader has exited, as `head` does. The plugin
+/// then exits successfully.
 #[derive(Debug, thiserror::Error)]
 #[error("standard output is closed")]
 pub(crate) struct ReaderGone;

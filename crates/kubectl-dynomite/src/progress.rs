@@ -1,5 +1,5 @@
-//! Shows the operator's progress. A terminal gets a progress bar. Other output gets a line for each
-//! new message and for every 10%.
+//! Shows the progress of work that the operator does for a command. A terminal gets a progress bar.
+//! Other output gets a line for each new message and for every 10%.
 
 use std::time::{Duration, Instant};
 
@@ -69,7 +69,8 @@ impl Bar {
     }
 }
 
-/// Polls until the work is done. Exiting early, as by Ctrl-C, does not stop the operator.
+/// Calls `look` repeatedly and shows the progress, until the operator has finished the work.
+/// Exiting early, as by Ctrl-C, does not stop the operator.
 pub(crate) async fn follow(
     work: &str,
     waiting: Waiting,
@@ -103,8 +104,8 @@ pub(crate) async fn follow(
     }
 }
 
-/// What the operator does or waits for. Fails if the operator needs the user to act, because
-/// waiting would not help.
+/// A message that says what the operator is doing or waiting for. Fails if the operator needs the
+/// user to act, because waiting would not help.
 pub(crate) fn activity(ring: &Ring) -> Result<String> {
     let Some(status) = ring.current_status() else {
         return Ok("the operator has not seen the change yet".to_owned());

@@ -1,5 +1,5 @@
-//! The status lines that say which failures the ring's acknowledged writes survive, and who can
-//! connect.
+//! Builds two lines of the `status` output. One says which failures the ring's acknowledged writes
+//! survive, and the other says who can connect.
 
 use dynomite_api::contract::{ConsistencyLevel, HomeRole, Persistence};
 use dynomite_api::crd::{
@@ -7,7 +7,8 @@ use dynomite_api::crd::{
     SharedPlace, StorageMedium, WriteOrder, condition,
 };
 
-/// The text after the title "Writes", with which it forms a sentence.
+/// Describes which failures acknowledged writes survive. The text completes a sentence that begins
+/// with the line's title, "Writes".
 pub(crate) fn describe(spec: &DynomiteClusterSpec, status: &DynomiteClusterStatus) -> String {
     let says = |of, value| condition(&status.conditions, of).is_some_and(|it| it.status == value);
     if spec.store.kind.is_cache() {
@@ -73,7 +74,8 @@ pub(crate) fn describe(spec: &DynomiteClusterSpec, status: &DynomiteClusterStatu
     }
 }
 
-/// The text after the title "Access".
+/// Describes who can connect and which traffic is encrypted, for the line "Access" of the `status`
+/// output.
 pub(crate) fn access(status: &DynomiteClusterStatus) -> String {
     let Some(access) = &status.access else {
         return "anyone who reaches the pods can connect, and no traffic is encrypted".to_owned();

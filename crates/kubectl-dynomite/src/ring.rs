@@ -1,4 +1,4 @@
-//! The ring that a command concerns: finding it, reading it again, and changing it.
+//! Finds, reads and patches the DynomiteCluster that a command refers to.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use dynomite_api::annotations::{APP_NAME, LABEL_INSTANCE, LABEL_NAME};
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::arguments::Command;
 use crate::kubernetes::{Kubernetes, OURS, if_missing};
 
-/// A ring as it was last read.
+/// A ring's DynomiteCluster as it was last read, with the API client to read it again or patch it.
 #[derive(Clone)]
 pub(crate) struct Ring {
     api: Kubernetes,
@@ -93,7 +93,7 @@ impl Ring {
         self.resource.status.as_ref()
     }
 
-    /// The status, if it describes the newest spec.
+    /// The status, if the operator has written it for the current generation of the spec.
     pub(crate) fn current_status(&self) -> Option<&DynomiteClusterStatus> {
         self.status()
             .filter(|it| it.observed_generation == self.resource.metadata.generation)
@@ -108,7 +108,7 @@ impl Ring {
         nodes(&self.resource)
     }
 
-    /// The ranges by ascending end. During a rescale, some nodes have no range.
+    /// The ring's token ranges, sorted by their end. During a rescale, some nodes have no range.
     pub(crate) fn ranges(&self) -> Vec<RangeStatus> {
         let mut ranges = self.status().map_or_default(|it| it.ranges.clone());
         if ranges.is_empty() {
@@ -133,7 +133,7 @@ impl Ring {
             })
     }
 
-    /// The query that selects the ring's own objects.
+    /// The URL query with the label selector for the ring's own Kubernetes objects.
     pub(crate) fn selector(&self) -> String {
         format!(
             "labelSelector={LABEL_NAME}%3D{APP_NAME},{LABEL_INSTANCE}%3D{}",
@@ -151,8 +151,8 @@ impl Ring {
         Ok(())
     }
 
-    /// Fails if the ring is paused or hibernated. The operator would leave a request pending, and
-    /// carry it out at an unexpected time.
+    /// Fails if the ring is paused or hibernated. Otherwise the operator would leave the user's
+    /// request pending, and carry it out at an unexpected time.
     pub(crate) fn ensure_active(&self) -> Result<()> {
         for (is_set, state) in [
             (self.spec().paused, "paused"),

@@ -1,4 +1,5 @@
-//! The metrics of nodes, and the traffic between two scrapes.
+//! Scrapes the nodes' Prometheus metrics, and computes request rates and latencies from two
+//! scrapes.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -13,7 +14,7 @@ use crate::kubernetes::FAN_OUT;
 use crate::ring::Ring;
 use dynomite_api::crd::NodeHints;
 
-/// By node: its metrics, or why they are missing.
+/// For each node's name, the node's metrics, or the reason why they are missing.
 pub(crate) type Scrapes = BTreeMap<String, Result<Scrape, &'static str>>;
 
 pub(crate) fn hints<'a>(ring: &Ring, scrapes: &'a Scrapes) -> NodeHints<'a> {
@@ -92,8 +93,8 @@ impl Scrape {
         label(self.samples("dynomite_node_info").next()?.0, "version")
     }
 
-    /// If the node's engine considers the node slow: the bottleneck, which is `engine`, `store` or
-    /// `network`.
+    /// The part that makes this node slow: `engine`, `store` or `network`. `None` if the node's
+    /// engine does not consider the node slow.
     pub(crate) fn slow_part(&self) -> Option<&str> {
         let mut parts = self.samples("dynomite_engine_order_slow");
         label(parts.find(|(_, value)| *value == "1")?.0, "cause")
@@ -115,7 +116,8 @@ impl Scrape {
             .filter(|(labels, _)| labels.is_empty() || labels.starts_with('{'))
     }
 
-    /// How much each sample of a counter has grown. A restart, which resets counters, gives `None`.
+    /// How much each series of the counter `name` has grown since the scrape `earlier`. `None` if a
+    /// restart has reset the counter.
     fn growth(&self, earlier: &Self, name: &str) -> Option<Vec<(&str, f64)>> {
         let before: BTreeMap<_, _> = earlier.samples(name).collect();
         let grown = self.samples(name).map(|(labels, value)| {
@@ -136,7 +138,7 @@ pub(crate) struct Traffic {
 }
 
 impl Traffic {
-    /// The traffic of the chosen nodes together.
+    /// The combined request rates and latencies of the chosen nodes, between two scrapes.
     pub(crate) fn between(
         earlier: &Scrapes,
         later: &Scrapes,
@@ -183,7 +185,8 @@ fn label<'a>(labels: &'a str, name: &str) -> Option<&'a str> {
     Some(pairs.find(|(key, _)| *key == name)?.1.trim_matches('"'))
 }
 
-/// Interpolates within cumulative buckets, as Prometheus does.
+/// Estimates the quantile `share` of a histogram by interpolating within its cumulative buckets, as
+/// Prometheus does.
 fn quantile(buckets: &[(f64, f64)], share: f64) -> Option<f64> {
     let rank = buckets.last().filter(|(_, all)| *all > 0.0)?.1 * share;
     let index = buckets.iter().position(|(_, count)| *count >= rank)?;
@@ -204,7 +207,8 @@ pub(crate) async fn choose_node<'a>(
     if let Some(name) = name {
         return ring.node(name);
     }
-    // Scrape the nodes too, because the status takes a while to show that a machine is down.
+    // Prefer nodes that answer a scrape, because the status takes a while to show that a machine is
+    // down.
     let scrapes = all(ring).await;
     let is_silent = |node: &NodeStatus| scrapes.get(&node.name).is_none_or(Result::is_err);
     ring.nodes()

@@ -1,4 +1,5 @@
-//! Draws the view in a terminal: a column for each rack, and a row for each token.
+//! Draws the `status` output in a terminal. Its grid of nodes has a column for each rack, and a row
+//! for each token.
 
 use console::{Style, Term, measure_text_width, style};
 use dynomite_protocol::store::Ability;
@@ -7,7 +8,7 @@ use crate::text::{self, GAP, columns, or_gap, plain};
 use crate::view::{Node, Usage, View};
 use dynomite_api::crd::Health;
 
-/// The most lines that each section below the grid may have.
+/// The most lines that each section below the grid of nodes may have.
 const LINES_MAX: usize = 6;
 const NEARLY_FULL_PERCENT: u64 = 80;
 
@@ -54,7 +55,8 @@ fn other_databases(view: &View) -> String {
     format!(" ({})", counts.collect::<Vec<_>>().join(", "))
 }
 
-/// Each state has its own symbol, so that the screen is readable without colour.
+/// The symbol and the colour for a state of health. Each state has its own symbol, so that the
+/// screen is readable without colour.
 fn look(health: Health) -> (char, Style) {
     match health {
         Health::Healthy => ('●', Style::new().green()),
@@ -100,7 +102,8 @@ fn grid(view: &View, racks: &[String]) -> String {
         heads.push(style("STATE        LAG  MEM DISK").dim().to_string());
     }
     let mut rows = vec![names, heads];
-    // The status lists the nodes of a rack by their ordinals.
+    // Use a node's index as its pod ordinal, because the status lists the nodes of a rack in that
+    // order.
     for (ordinal, first) in view
         .nodes
         .iter()
@@ -173,7 +176,8 @@ fn share(usage: Option<Usage>) -> String {
     }
 }
 
-/// The share of the keys that each pod ordinal owns, during a rescale.
+/// A line that says what percentage of the token space the nodes of each pod ordinal own. `None`
+/// unless the ring is being rescaled.
 fn shares(view: &View) -> Option<String> {
     let rack = view.racks.first().filter(|_| !view.rescale.is_empty())?;
     let percent = |node: &Node| {
@@ -183,7 +187,8 @@ fn shares(view: &View) -> Option<String> {
             .iter()
             .zip(previous)
             .find(|(it, _)| it.token == node.token)?;
-        // Subtract one, so that the only range of a ring does not wrap to the length 0.
+        // Subtract one. Otherwise a range that covers the whole token space would have the wrapped
+        // length 0.
         let hashes = range.end.0.wrapping_sub(previous.end.0).wrapping_sub(1);
         Some(f64::from(hashes) * 100.0 / f64::from(u32::MAX))
     };

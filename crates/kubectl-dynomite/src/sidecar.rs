@@ -1,4 +1,5 @@
-//! Asks a node's sidecar about keys, through `kubectl exec`. The bucket's credentials stay in the sidecar.
+//! Asks a node's sidecar, through `kubectl exec`, to search or restore keys from backups. The
+//! plugin never needs the bucket's credentials, which stay in the sidecar.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -16,7 +17,8 @@ use crate::scrape;
 pub(crate) const BAD_ANSWER: &str =
     "the sidecar's answer cannot be read: use the plugin of the operator's release";
 
-/// The sidecar stops its work when the session is dropped.
+/// A `kubectl exec` session with a node's sidecar. The sidecar stops its work when the session is
+/// dropped.
 pub(crate) struct SidecarSession {
     node: String,
     kubectl: Child,
@@ -53,7 +55,8 @@ impl SidecarSession {
         Ok(session)
     }
 
-    /// Write errors are ignored: if kubectl has exited, [`Self::result`] reports why.
+    /// Sends a line to the sidecar. Write errors are ignored, because if kubectl has exited,
+    /// [`Self::result`] reports why.
     pub(crate) async fn send(&mut self, line: &str) {
         let _ = self.requests.write_all(line.as_bytes()).await;
         let _ = self.requests.flush().await;

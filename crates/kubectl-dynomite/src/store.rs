@@ -14,7 +14,7 @@ use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use crate::kubernetes::{Kubernetes, NO_KUBECTL};
 use crate::ring::Ring;
 
-/// How many kubectl processes run at once.
+/// The most `kubectl exec` processes that run at once.
 pub(crate) const SESSIONS_MAX: usize = 8;
 
 /// Fails unless redis-cli can talk to the ring's stores.
@@ -27,7 +27,8 @@ pub(crate) fn ensure_client(ring: &Ring) -> Result<()> {
     Ok(())
 }
 
-/// redis-cli in a node's pod. `flags` are those of `kubectl exec`.
+/// Builds the `kubectl exec` command that runs redis-cli in a node's pod. `flags` are passed to
+/// `kubectl exec`.
 pub(crate) fn redis_cli(api: &Kubernetes, node: &str, flags: &[&str]) -> Command {
     let mut command = api.kubectl();
     command.arg("exec").args(flags).arg(format!("pod/{node}"));
@@ -37,7 +38,8 @@ pub(crate) fn redis_cli(api: &Kubernetes, node: &str, flags: &[&str]) -> Command
 
 /// The arguments with which redis-cli reaches the engine of its pod.
 pub(crate) fn engine_address(ring: &Ring) -> Vec<String> {
-    // An open ring has no local socket, but its port needs neither a password nor TLS.
+    // Use the engine's local socket if the ring has access control. Other rings have no such
+    // socket, but their port needs neither a password nor TLS.
     match ring.status().and_then(|it| it.access.as_ref()) {
         Some(_) => vec!["-s".into(), format!("{DIR_RUN}/engine.sock")],
         None => ["-h", "localhost", "-p", &PORT_CLIENT.to_string()]
@@ -70,7 +72,8 @@ impl StoreSession {
         })
     }
 
-    /// Runs a script that returns JSON. The script gets the store's number of the database as `ARGV[2]`.
+    /// Runs a Lua script that returns JSON. `ARGV[1]` is `argument`, and `ARGV[2]` is the store's
+    /// internal number for `database`.
     pub(crate) async fn eval<T: DeserializeOwned>(
         &mut self,
         script: &str,
@@ -97,7 +100,8 @@ impl StoreSession {
             }
             bail!("{}", why.lines().last().unwrap_or("kubectl has exited"));
         }
-        // The store's JSON passes the bytes of a key through, and a key need not be UTF-8.
+        // Escape invalid UTF-8, because the store copies the raw bytes of a key into its JSON, and
+        // a key need not be text.
         let chunks = reply.utf8_chunks().flat_map(|chunk| {
             [
                 chunk.valid().to_owned(),

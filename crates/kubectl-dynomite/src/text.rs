@@ -1,13 +1,13 @@
-//! Text for a terminal: escaping untrusted text, and formatting amounts and tables.
+//! Prepares text for a terminal. Escapes untrusted text, and formats amounts and tables.
 
 use console::{Alignment, measure_text_width, pad_str, style};
 use indicatif::HumanBytes;
 use jiff::Timestamp;
 
-/// Stands for a value that could not be read.
+/// The placeholder that is printed for a value that could not be read.
 pub(crate) const GAP: &str = "?";
 
-/// Whether a character can control a terminal or reorder a line.
+/// Whether a character can control a terminal, break a line, or change the direction of text.
 pub(crate) fn is_control(c: char) -> bool {
     c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
@@ -29,7 +29,7 @@ pub(crate) fn or_gap(value: Option<impl ToString>) -> String {
     value.map_or_else(|| GAP.to_owned(), |it| it.to_string())
 }
 
-/// For a sentence such as "its 7 keys", which reads "its keys" if the store does not count them.
+/// Formats a number of keys, such as "7 keys". Returns just "keys" if the number is unknown.
 pub(crate) fn keys(count: Option<u64>) -> String {
     count.map_or_else(|| "keys".to_owned(), |count| format!("{count} keys"))
 }
@@ -38,7 +38,7 @@ pub(crate) fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
-/// One argument in a command that the user can paste into a shell.
+/// Quotes `text` as one shell argument, for a command that the user can paste.
 pub(crate) fn shell_word(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
@@ -60,12 +60,12 @@ pub(crate) fn ago(time: Timestamp) -> String {
     }
 }
 
-/// The current time, as a suffix for a name.
+/// The current time, formatted as a suffix for the name of a resource or a file.
 pub(crate) fn time_suffix() -> String {
     Timestamp::now().strftime("%Y%m%d-%H%M%S").to_string()
 }
 
-/// A table whose cells are untrusted, and are escaped here.
+/// Formats a table. It escapes the cells, because they may hold untrusted text.
 pub(crate) fn table<const N: usize>(
     head: [&str; N],
     rows: impl Iterator<Item = [String; N]>,
@@ -75,7 +75,7 @@ pub(crate) fn table<const N: usize>(
     columns(&std::iter::once(head).chain(rows).collect::<Vec<_>>())
 }
 
-/// Aligns cells that are already escaped, and may have colours.
+/// Aligns cells in columns. The cells must already be escaped, and may contain colour codes.
 pub(crate) fn columns(rows: &[Vec<String>]) -> String {
     let mut widths = Vec::new();
     for row in rows {

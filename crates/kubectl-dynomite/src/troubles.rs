@@ -1,6 +1,6 @@
-//! The problems of nodes and what the operator waits for, with each cause shown only once. The
-//! status mentions a dead machine for each of its pods, in each finding, and in each waiting step
-//! of the plan.
+//! Summarises the nodes' problems and what the operator waits for, and shows each cause only once.
+//! The ring's status repeats causes. For example, it mentions a dead machine for each of its pods,
+//! and in each of the operator's waiting steps.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ pub(crate) struct Troubles {
     pub operator: Vec<String>,
 }
 
-/// The names of the nodes that have each problem.
+/// For each problem, the names of the nodes that have it.
 type Causes<'a> = BTreeMap<&'a str, Vec<&'a str>>;
 
 impl Troubles {
@@ -46,9 +46,9 @@ impl Troubles {
     }
 }
 
-/// Groups the nodes by problem. Leaves out a problem of the form `consequence: cause` if the node
-/// also has `cause`. Also leaves out a problem if another problem quotes it, ignoring a final
-/// remark in parentheses.
+/// Groups the nodes by problem, and leaves out two kinds of redundant problems. One has the form
+/// `consequence: cause`, where the node also reports `cause` by itself. The other ends with a
+/// remark in parentheses, and another problem of the node quotes the text before that remark.
 fn causes(nodes: &[Node]) -> Causes<'_> {
     let mut causes = Causes::new();
     for node in nodes {
@@ -68,8 +68,8 @@ fn causes(nodes: &[Node]) -> Causes<'_> {
     causes
 }
 
-/// An entry of the plan, with the nodes' problems replaced by "see above". `None` if it only
-/// repeats a finding.
+/// Formats one of the operator's planned or waiting steps, and replaces any node problem in it by
+/// "see above". `None` if the step only repeats a node's problem.
 fn wait(ring: &Ring, entry: &PlanStatus, causes: &Causes<'_>) -> Option<String> {
     let mut findings = ring.nodes().flat_map(|node| &node.findings);
     if findings.any(|it| it.message == entry.message) {

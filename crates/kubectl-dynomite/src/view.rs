@@ -1,5 +1,6 @@
-//! The ring's status joined with the metrics of its nodes. The terminal, `-o json` and the page all
-//! show this view. A value that could not be read is `None`, and `gaps` says why.
+//! Combines the ring's status with the metrics of its nodes into one *view*. The terminal output,
+//! `-o json` and the web page all show this view. A value that could not be read is `None`, and the
+//! field `gaps` says why.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,7 +26,7 @@ use dynomite_api::crd::{Headline, Health};
 /// A message about missing metrics lists at most this many nodes by name. For more nodes, it gives
 /// only their number.
 const NAMED_MAX: usize = 3;
-/// The state of a node whose missing metrics need no explanation.
+/// The state shown for a node that is down. No message explains why such a node has no metrics.
 const DOWN: &str = "Down";
 
 #[derive(Serialize)]
@@ -40,11 +41,12 @@ pub(crate) struct View {
     pub last_failover: Option<String>,
     pub phase: Option<ClusterPhase>,
     pub consistency: String,
-    /// Which failures acknowledged writes survive.
+    /// A description of which failures the acknowledged writes survive.
     pub writes: String,
     /// The most recent losses of acknowledged writes, the newest first.
     pub lost_writes: Vec<String>,
-    /// The requests that the ring has refused recently, although a single server would accept them.
+    /// A message about recent requests that the ring has refused, although a single Redis server
+    /// would accept them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refused: Option<String>,
     /// Who can connect, and what is encrypted.
@@ -54,7 +56,7 @@ pub(crate) struct View {
     pub ranges: Vec<RangeStatus>,
     /// The token of the nodes that hold databases 1 to 15.
     pub databases_token: Option<Token>,
-    /// The number of keys in each of those databases that is not empty.
+    /// The number of keys in each of the databases 1 to 15 that is not empty.
     pub databases: BTreeMap<u8, u64>,
     pub moving: Option<MoveStatus>,
     pub rescale: Vec<String>,
@@ -91,14 +93,15 @@ pub(crate) struct Node {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Usage {
     pub bytes: u64,
-    /// `None` without a limit.
+    /// `bytes` as a percentage of the limit; `None` without a limit.
     pub percent: Option<u64>,
 }
 
 #[derive(Serialize)]
 pub(crate) struct Datacenter {
     pub name: String,
-    /// `None` for a datacenter that is reached through a link, because its nodes are unknown.
+    /// The number of the datacenter's nodes. `None` if it is linked to this ring through
+    /// `spec.home`, because the status then does not list its nodes.
     pub nodes: Option<usize>,
     pub state: String,
 }
@@ -186,9 +189,11 @@ impl View {
         self.nodes.iter().filter(move |node| node.token == token)
     }
 
-    /// The keys of the whole ring, if a replica of each token has answered.
+    /// The number of keys in the whole ring; `None` unless a replica of each token has reported its
+    /// count.
     pub(crate) fn keys(&self) -> Option<u64> {
-        // During a rescale, the nodes with databases 1 to 15 may have no range.
+        // During a rescale, the nodes with databases 1 to 15 may have no token range. Add their
+        // keys separately then, because the sum over the ranges misses them.
         let has_range = |token| self.ranges.iter().any(|it| it.token == token);
         let apart = self.databases_token.filter(|token| !has_range(*token));
         self.ranges
@@ -274,8 +279,9 @@ fn gauge(scrapes: &Scrapes, node: &str, name: &str) -> Option<u64> {
     scrapes.get(node)?.as_ref().ok()?.gauge(name)
 }
 
-/// Marks the token's leader, and computes each replica's lag. The nodes' metrics are fresher than
-/// the status, so the status is used only if its leader returned no metrics.
+/// Marks the token's leader, and computes each replica's lag. It prefers the nodes' metrics, which
+/// are fresher than the ring's status. The leader from the status is used only if that node
+/// returned no metrics.
 fn mark_leader(
     token: Token,
     nodes: &mut [Node],
@@ -297,8 +303,8 @@ fn mark_leader(
         .find(|it| it.token == token)
         .and_then(|it| it.leader.clone());
     let leader = reported.or(recorded.filter(|node| leads(node).is_none()));
-    // A following datacenter has no leader, so the lag is measured against its most advanced
-    // replica.
+    // A datacenter that follows the home has no leader of its own, so measure the lag against its
+    // most advanced replica.
     let furthest = nodes
         .iter()
         .filter(|node| node.token == token && status.home.is_some())
@@ -437,7 +443,8 @@ fn lag(remote: &RemoteLagStatus) -> String {
             .filter(|lag| remote.reachable || *lag != (0, 0))
             .map(|lag| match lag {
                 (0, 0) => "in sync".to_owned(),
-                // A ring that is cut off cannot know how many writes it has missed.
+                // Omit a count of 0 writes, because a ring that is cut off cannot know how many
+                // writes it has missed.
                 (seconds, 0) => format!("lag {seconds} s"),
                 (seconds, writes) => format!("lag {seconds} s and {writes} writes"),
             }),
@@ -489,8 +496,8 @@ fn backups(kind: StoreKind, status: &DynomiteClusterStatus) -> String {
     parts.join(", ")
 }
 
-/// The restorable windows. A window whose uploads fail is shown as closed: it may grow again, but
-/// it does not reach the present.
+/// The periods to which the ring can be restored (its *windows*). While uploads of the log fail, no
+/// window is marked as `open`, because none reaches the present.
 pub(crate) fn windows(status: &DynomiteClusterStatus) -> Vec<RestoreWindow> {
     let archive = condition(&status.conditions, ConditionType::LogArchived);
     let is_current = archive.is_some_and(|it| it.status == "True");

@@ -17,11 +17,10 @@ pub const STRICT: &str = "DYNOMITE_TEST_STRICT";
 /// The environment variable that makes tests use seeds from this number on, instead of their usual
 /// seeds.
 pub const SEED: &str = "DYNOMITE_TEST_SEED";
-/// The environment variable that sets how many seconds each loop over seeds may spend on further
-/// seeds.
+/// The environment variable that sets how many seconds a randomised test may spend on extra seeds,
+/// after its usual seeds.
 pub const SECONDS: &str = "DYNOMITE_TEST_SECONDS";
-/// How long each loop over seeds tries further seeds in a long run, unless [`SECONDS`] overrides
-/// it.
+/// How long a randomised test tries extra seeds in a long run, unless [`SECONDS`] overrides it.
 const EXTRA_SEEDS_DURATION: Duration = Duration::from_secs(10);
 
 pub fn is_long() -> bool {
@@ -36,7 +35,8 @@ pub fn skip(why: &str) {
     if !HAS_TOLD.replace(true) {
         let test = thread::current();
         let line = format!("skipped {}: {why}\n", test.name().unwrap_or("a test"));
-        // The harness would hide what `eprintln!` prints in a test that passes.
+        // Write to stderr directly, because the test harness hides what `eprintln!` prints in a
+        // test that passes.
         let _ = io::stderr().write_all(line.as_bytes());
     }
 }
@@ -61,9 +61,9 @@ pub fn path_in(variable: &str) -> Option<PathBuf> {
     or_skip(path.map(PathBuf::from), &format!("{variable} is not set"))
 }
 
-/// Returns the `usual` seeds or, if [`SEED`] is set, the same number of seeds starting there. A
-/// long run continues with further seeds until its time is up, so run the test for each seed before
-/// you fetch the next.
+/// Returns the `usual` seeds or, if [`SEED`] is set, the same number of seeds starting there. In a
+/// long run, the iterator then yields extra seeds until a time limit. So test each seed before you
+/// fetch the next, and do not collect the seeds first.
 ///
 /// `DYNOMITE_SIM_SEED` overrides all that with an exact seed or range, such as `7` or `7..20`.
 pub fn seeds(usual: impl IntoIterator<Item = u64>) -> impl Iterator<Item = u64> {
@@ -148,7 +148,8 @@ mod tests {
         assert!(begun.elapsed() >= Duration::from_secs(1));
     }
 
-    /// Runs itself in a child process, where it acts as a test whose required program is missing.
+    /// Tests that a skip is either reported or fails the test. The test runs itself in a child
+    /// process, where it acts as a test whose required program is missing.
     #[test]
     fn a_skip_is_told_or_fails() {
         const CHILD: &str = "DYNOMITE_TEST_CHILD";

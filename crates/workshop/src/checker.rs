@@ -1,4 +1,5 @@
-//! The linearizability checker in `tests/checker`, built once for each version of its sources.
+//! Builds the linearizability checker in `tests/checker`, and caches one build for each version of
+//! its sources.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,7 +20,8 @@ pub fn ensure(stages: &mut Stages) -> Result<PathBuf> {
     if !program.is_file() {
         stages.run("build the checker", |stage| {
             let _lock = workspace::lock("checker.lock", stage)?;
-            // Another process may have built the program while we waited for the lock.
+            // Check again, because another process may have built the program while we waited for
+            // the lock.
             if program.is_file() {
                 return Ok(());
             }

@@ -1,5 +1,6 @@
-//! The Kubernetes cluster for tests and demos: an existing cluster that the user specifies, a kind
-//! cluster, or the embedded cluster, which runs in Linux namespaces on this machine.
+//! Provides the Kubernetes cluster for tests and demos. It can be an existing cluster that the user
+//! specifies, a kind cluster, or the *embedded cluster*, which runs in Linux namespaces on this
+//! machine.
 
 mod capture;
 mod cgroups;
@@ -64,7 +65,7 @@ pub struct ClusterOptions {
     pub name: Option<String>,
 }
 
-/// Passes the cluster's name to child programs.
+/// The environment variable that passes the cluster's name to child programs.
 pub const NAME_VARIABLE: &str = "DYNOMITE_CLUSTER";
 const IPV6_VARIABLE: &str = "DYNOMITE_IPV6";
 pub const PROVIDER_VARIABLE: &str = "DYNOMITE_PROVIDER";
@@ -95,14 +96,15 @@ impl ClusterOptions {
         self.context.is_some() || self.kubeconfig.is_some()
     }
 
-    /// Whether the user has specified a cluster or a provider, so that there is no fallback to
-    /// another.
+    /// Whether the user has chosen a cluster or a provider explicitly. The caller must then not
+    /// fall back to another cluster.
     pub fn is_chosen(&self) -> bool {
         self.is_existing() || self.provider.is_some()
     }
 
-    /// The options for tests. By default tests get their own embedded cluster: only
-    /// there can they inject node faults, and a running demo is not disturbed.
+    /// The options for tests. By default, tests get their own embedded cluster (in Linux namespaces
+    /// on this machine). Only that kind of cluster can inject node faults, and a separate cluster
+    /// does not disturb a running demo.
     #[must_use]
     pub fn for_tests(&self) -> Self {
         let mut options = self.clone();
@@ -220,9 +222,9 @@ enum Action {
 
 #[derive(Clone, Debug)]
 pub struct RunningCluster {
-    /// A self-contained kubeconfig.
+    /// The path of a kubeconfig for the cluster that needs no other file.
     pub kubeconfig: PathBuf,
-    /// A compatible kubectl.
+    /// The path of a kubectl that is compatible with the cluster.
     pub kubectl: PathBuf,
     pub origin: ClusterOrigin,
 }
@@ -401,7 +403,7 @@ impl RunningCluster {
         command
     }
 
-    /// The API server's audit log; only an embedded cluster has one.
+    /// The path of the API server's audit log. `None` for a kind cluster or an existing cluster.
     pub fn audit_log(&self) -> Option<PathBuf> {
         self.layout().ok().map(|layout| layout.audit())
     }
@@ -469,8 +471,8 @@ impl RunningCluster {
         }
     }
 
-    /// Runs `program` in the cluster's network with a private `resolv.conf`. All other
-    /// files are the host's.
+    /// Builds a command that runs `program` in one of the cluster's network namespaces, with the
+    /// cluster's `resolv.conf`. All other files are the host's.
     fn enter(&self, namespace: &str, program: impl AsRef<OsStr>) -> Result<Process> {
         let mut command = Process::new("nsenter");
         command
@@ -535,7 +537,7 @@ fn status(options: &ClusterOptions) -> Result<()> {
             layout.logs().display(),
             layout.audit().display(),
         );
-        // A closed pipe, as with `head`, is not an error.
+        // Ignore write errors, because a reader such as `head` may close the pipe early.
         let _ = std::io::stdout().write_all(text.as_bytes());
     }
     let cluster = find(options)?;
@@ -546,8 +548,8 @@ fn status(options: &ClusterOptions) -> Result<()> {
     ]))
 }
 
-/// Runs a program in the foreground and exits with its code if it fails. The program
-/// prints its own error.
+/// Runs a program in the foreground. If it fails, this process exits with the same code and prints
+/// nothing, because the program has printed its own error.
 fn pass_on(command: &mut Process) -> Result<()> {
     let status = command
         .stdin(Stdio::inherit())

@@ -1,4 +1,4 @@
-//! Operations on files and directories, with the path in every error.
+//! Wraps operations on files and directories, so that every error includes the path.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

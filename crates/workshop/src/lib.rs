@@ -1,4 +1,5 @@
-//! A real Kubernetes and container images on one Linux machine, without Docker.
+//! Runs a real Kubernetes cluster and builds container images on one Linux machine, without Docker.
+//! Tests and the demo use both.
 //!
 //! In reading order:
 //!
@@ -17,7 +18,8 @@
 //! | [`cluster`] | clusters: an existing one, kind, or the embedded one |
 //! | [`workspace`] | where checkout, build output and cache are |
 //!
-//! `tests/cluster/README.md` explains how the embedded cluster works.
+//! `tests/cluster/README.md` explains how the *embedded* cluster works, which runs in Linux
+//! namespaces.
 
 pub mod checker;
 pub mod cluster;

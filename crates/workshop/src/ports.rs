@@ -1,4 +1,4 @@
-//! Ports of 127.0.0.1 for programs that bind them later.
+//! Reserves free ports of 127.0.0.1 for programs that bind them later.
 //!
 //! A port that the kernel chooses is reserved only while its socket stays open: any outgoing
 //! connection may take it afterwards. So these ports lie below the ephemeral range, which outgoing

@@ -1,4 +1,5 @@
-//! Prebuilt programs from conda-forge, pinned by digest and kept in the cache.
+//! Downloads prebuilt programs from conda-forge, checks them against pinned digests, and caches
+//! them.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -15,14 +16,14 @@ use crate::{filesystem, process, workspace};
 const CHANNEL: &str = "https://conda.anaconda.org/conda-forge/linux-64";
 
 const CURL: NeededProgram = need("curl", "curl", "downloads programs");
-/// The unpackers of conda's two formats.
+/// The programs that are needed to unpack conda's two package formats, `.conda` and `.tar.bz2`.
 const FOR_CONDA: [NeededProgram; 2] = [
     need("unzip", "unzip", "unpacks programs"),
     need("zstd", "zstd", "unpacks programs"),
 ];
 const FOR_TAR: [NeededProgram; 1] = [need("bzip2", "bzip2", "unpacks programs")];
 
-/// One file and the SHA-256 digest of its content.
+/// One conda package, pinned by the SHA-256 digest of its file.
 pub(crate) struct Package {
     /// The file's name in the conda channel.
     pub(crate) file: &'static str,
@@ -140,7 +141,7 @@ pub(crate) const KVROCKS: PackageSet = PackageSet {
     }],
 };
 
-/// An S3 server.
+/// `SeaweedFS`, the S3 server that backups are tested against.
 pub const SEAWEEDFS: PackageSet = PackageSet {
     name: "seaweedfs",
     version: "4.18",
@@ -221,7 +222,7 @@ pub(crate) fn go_compiler(sources: &Path, stage: &Stage) -> Result<PathBuf> {
 }
 
 impl PackageSet {
-    /// The version of all programs in it.
+    /// The version of all programs in this set of packages.
     pub fn version(&self) -> &'static str {
         self.version
     }
@@ -235,7 +236,8 @@ impl PackageSet {
         workspace::cache().join("finished").join(name).join("bin")
     }
 
-    /// Downloads the programs as a stage of a longer command, unless the cache has them.
+    /// Downloads the programs unless the cache has them. The download is shown as its own step in
+    /// the progress output.
     pub fn ensure(&self, stages: &mut Stages) -> Result<PathBuf> {
         if self.directory().is_dir() {
             return Ok(self.directory());
@@ -244,7 +246,8 @@ impl PackageSet {
         stages.run(&name, |stage| self.fetch(stage))
     }
 
-    /// Downloads the programs within `stage`, unless the cache has them.
+    /// Downloads the programs unless the cache has them. The download is shown within `stage`, the
+    /// current step of the progress output.
     pub fn fetch(&self, stage: &Stage) -> Result<PathBuf> {
         self.fetch_with(stage, |archive, into| unpack(archive, &[], into, stage))
     }
@@ -277,7 +280,8 @@ impl PackageSet {
         tools::ensure(&[CURL], stage)?;
         let directory = programs.parent().context("programs have a directory")?;
         let _lock = workspace::lock(&format!("{}.lock", self.name), stage)?;
-        // Another process may have downloaded the programs while we waited for the lock.
+        // Check again, because another process may have downloaded the programs while we waited for
+        // the lock.
         if programs.is_dir() {
             return Ok(programs);
         }

@@ -15,7 +15,7 @@ use crate::stage::Stage;
 /// How many lines of a failed program's output are shown.
 const TAIL_LINES: usize = 120;
 
-/// The prefix of cargo's JSON messages.
+/// The prefix of cargo's JSON messages. Such lines are not shown to the user.
 const FOR_PROGRAMS: &str = "{\"reason\":";
 
 pub struct ProgramOutput {
@@ -35,8 +35,8 @@ impl ProgramOutput {
     }
 }
 
-/// Runs `command` until it exits, and captures both outputs merged. The newest line is shown as the
-/// stage's live message.
+/// Runs `command` until it exits, and captures its standard output and standard error together.
+/// Meanwhile, the progress display of `stage` shows the newest line.
 pub fn capture(command: &mut Command, stage: &Stage) -> Result<ProgramOutput> {
     follow(command, stage, |_| {})
 }
@@ -79,7 +79,8 @@ pub fn follow(
     })
 }
 
-/// Runs `command` and returns its output. An error contains the last lines.
+/// Runs `command` and returns its output. If the command fails, the error contains the last lines
+/// of that output.
 pub fn run(command: &mut Command, stage: &Stage) -> Result<String> {
     let output = capture(command, stage)?;
     if !output.success {
@@ -121,7 +122,7 @@ pub fn succeeds(command: &mut Command) -> Result<bool> {
 pub struct BackgroundProcess(Child);
 
 impl BackgroundProcess {
-    /// Starts `command` with both outputs in the file `log`.
+    /// Starts `command`, and writes its standard output and standard error to the file `log`.
     pub fn start(command: &mut Command, log: &Path) -> Result<Self> {
         let log = File::create(log)?;
         command.stdin(Stdio::null());
@@ -161,7 +162,8 @@ impl Drop for BackgroundProcess {
     }
 }
 
-/// A `go` command in `directory`, with the variables pinned that affect the result of a build.
+/// Builds a `go` command that runs in `directory`. It fixes the environment variables that affect
+/// the result of a build.
 pub fn go(compiler: &Path, directory: &Path) -> Command {
     let mut command = Command::new(compiler);
     command
@@ -176,7 +178,8 @@ pub fn go(compiler: &Path, directory: &Path) -> Command {
 pub fn cargo() -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(crate::workspace::root());
-    // With huge pages, the compiler's allocator makes builds a few percent faster.
+    // Enable huge pages in the compiler's allocator, because that makes builds a few percent
+    // faster.
     command.env("MALLOC_CONF", "thp:always,metadata_thp:always");
     // Hide cargo's package variables from the child cargo. Otherwise build scripts that
     // watch them run again whenever the caller changes.
@@ -190,16 +193,17 @@ pub fn cargo() -> Command {
     command
 }
 
-/// A cargo command for the one build that the tests, the demo and their image share.
+/// A cargo command for the development build, which the tests, the demo and their image all share.
 ///
-/// It selects the whole workspace, because another selection gives the dependencies other features
-/// and compiles them again.
+/// It selects the whole workspace, because selecting fewer packages would enable other features of
+/// the dependencies, and so compile them again.
 pub fn development_cargo(subcommand: &str) -> Command {
     let wrapper = crate::workspace::root().join(".cargo/development-rustc");
     let mut command = cargo();
     command
         .args([subcommand, "--workspace", "--features", "dynomite-api/crd"])
-        // The programs of this package would overwrite other programs with the same names.
+        // Exclude this package, because its programs would overwrite other programs with the same
+        // names.
         .args(["--exclude", "dynomite-programs"])
         .env("RUSTC_WORKSPACE_WRAPPER", wrapper);
     command

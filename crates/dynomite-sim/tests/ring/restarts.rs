@@ -1,5 +1,5 @@
-//! Restarts of nodes with volumes: what they cost, and what a second fault or a corrupt file
-//! changes.
+//! Tests restarts of nodes with volumes. Checks what a restart costs, and how a node recovers if a
+//! second fault or a corrupt file interferes.
 
 use dynomite_api::contract::{REASON_COPIED, REASON_RESUMED};
 use dynomite_lifecycle::ProcessName;
@@ -11,7 +11,8 @@ use test_tier::seeds;
 use crate::load::Load;
 use crate::testbed::{Plan, Testbed};
 
-/// A ring that has taken writes, with its leader and its followers.
+/// Starts a ring and writes to it. Returns the ring, and the indexes of its leader and its two
+/// followers.
 fn ring(plan: Plan) -> (Testbed, [usize; 3]) {
     let mut world = Testbed::new(plan);
     world.count_at(0, 1200);
@@ -20,7 +21,8 @@ fn ring(plan: Plan) -> (Testbed, [usize; 3]) {
 }
 
 impl Testbed {
-    /// A client increments a counter for some time, and gets no error.
+    /// Makes a client of `node` increment a counter for `millis` milliseconds, and asserts that it
+    /// gets no error.
     #[track_caller]
     fn count_at(&mut self, node: usize, millis: u64) {
         let clients = self.clients_at([node]);
@@ -28,8 +30,8 @@ impl Testbed {
         self.expect_no_errors(&clients);
     }
 
-    /// Asserts that a node that has just started serves soon, and reports a warm-up with this
-    /// reason and this text in its message.
+    /// Asserts that a node that has just started serves soon. The report of its warm-up must have
+    /// this `reason`, and contain `words` in its message.
     #[track_caller]
     fn expect_warm_up(&mut self, node: usize, reason: &str, words: &str) {
         self.expect(ms(3000), "the node serves", |it| it.keeps_data(node));
@@ -55,8 +57,8 @@ impl Testbed {
     #[track_caller]
     fn expect_whole(&mut self) {
         self.settle(ms(5000));
-        // A replica that has resumed and become the leader hands over at once, because it does not
-        // have the ids of earlier requests.
+        // Wait for a possible second election. If a restarted replica has become the leader, it
+        // transfers the leadership at once, because it lacks the ids of earlier requests.
         self.run(ms(200));
         self.expect_exact_count("n");
     }
@@ -252,8 +254,8 @@ fn files_that_are_ahead_of_the_only_serving_replica_are_not_overwritten() {
     world.expect_whole();
 }
 
-/// The former leader comes back with a copy of the stale replica, while the follower is still
-/// loading its files.
+/// Tests that no leader is elected while the follower that has the last writes is still loading its
+/// files. Meanwhile, the former leader comes back with a copy of a stale replica.
 #[test]
 fn an_election_waits_for_files_that_are_still_loading() {
     let (mut world, [leader, follower]) = restart_with_the_last_writes();
@@ -269,7 +271,7 @@ fn an_election_waits_for_files_that_are_still_loading() {
 
 #[test]
 fn leaders_leave_a_rack_and_return_without_a_failed_request() {
-    // A sync of the volume may take longer than a candidacy usually lasts.
+    // Also try a slow fsync, because it may take longer than an election usually lasts.
     for sync in [2, 700] {
         let (mut world, _) = ring(Plan::lasting(3));
         world.expect(ms(40_000), "the preferred rack leads", |it| {
@@ -298,8 +300,8 @@ fn a_single_rack_keeps_a_backlog_within_its_size() {
     world.expect_whole();
 }
 
-/// Over all seeds, each replica loses power at each moment of a handover, and again at each moment
-/// of its restart.
+/// Cuts a replica's power during a leadership transfer, and again during the replica's restart.
+/// Together, the seeds cover each replica and each moment.
 #[test]
 fn a_power_cut_at_any_step_loses_and_repeats_no_write() {
     for seed in seeds(0..120) {

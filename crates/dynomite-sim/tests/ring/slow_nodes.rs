@@ -1,4 +1,5 @@
-//! A slow replica does not lead, and slowness that a handover cannot cure causes no election.
+//! Tests that a slow replica gives up the leadership. Also tests that there is no election if
+//! another leader would be just as slow.
 
 use dynomite_engine::Bottleneck;
 use dynomite_sim::ring::{Reply, Slowdown};
@@ -14,7 +15,8 @@ const SLOWDOWNS: [(Slowdown, Bottleneck); 4] = [
     (Slowdown::Network, Bottleneck::Network),
 ];
 
-/// A ring whose leader is the preferred node 0, and a client in the last rack.
+/// Starts a ring whose leader is the preferred node 0. Returns the ring and a client in the last
+/// rack.
 fn ring(racks: usize, seed: u64) -> (Testbed, usize) {
     let mut world = Testbed::new(Plan {
         seed,
@@ -60,8 +62,9 @@ fn a_slow_leader_hands_over_and_leads_again_only_when_it_is_quick() {
             assert!(await_election(&mut world, client) < 10, "{slowdown:?}");
             assert!(write(&mut world, client, 400) > rate / 2, "{slowdown:?}");
 
-            // The slow node must not regain the lead after its first minute, although it is the
-            // preferred rack and an administrator asks the others to yield.
+            // The slow node must not become the leader again, even after more than a minute. That
+            // holds although its rack is preferred, and an administrator asks the other nodes not
+            // to lead.
             for node in [2, 1] {
                 world.edit(node, |document| document.log.yields = true);
                 world.run(ms(100));

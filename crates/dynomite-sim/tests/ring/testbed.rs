@@ -1,4 +1,5 @@
-//! A ring for which the test writes the desired documents, and the conditions that tests wait for.
+//! Provides a simulated ring without an operator, in which the test itself sends each node its
+//! desired state. Also has the conditions that tests wait for.
 
 use std::ops::{Deref, DerefMut, Range};
 use std::time::Duration;
@@ -19,7 +20,8 @@ use serde_json::json;
 
 /// How long a request may take.
 pub(super) const TIMEOUT: Duration = ms(2000);
-/// How often the nodes are probed, and asked whether they need a copy.
+/// How often the nodes are reviewed: probed for readiness, and checked for whether they need a full
+/// copy from a donor.
 const REVIEW_INTERVAL: Duration = ms(200);
 /// A replica gets a full copy when this many consecutive reviews find it `apart` (diverged).
 const DIVERGED_THRESHOLD_REVIEWS: u32 = 10;
@@ -41,14 +43,15 @@ pub(super) struct Plan {
     pub(super) abroad: bool,
     /// Whether the nodes have volumes.
     pub(super) lasting: bool,
-    /// The databases of a random load. The group of node 0 holds databases 1 to 15.
+    /// The Redis databases that a random workload uses. Node 0 and its replicas hold databases
+    /// 1 to 15.
     pub(super) databases: &'static [u8],
     pub(super) timeout: Duration,
     pub(super) without: Without,
 }
 
 impl Plan {
-    /// One token at `DC_QUORUM`, with leaders.
+    /// A ring of `racks` racks with one token, at `DC_QUORUM` and with leader-based replication.
     pub(super) fn racks(racks: usize) -> Self {
         Self {
             seed: 1,
@@ -74,11 +77,12 @@ impl Plan {
         }
     }
 
-    /// The desired document of a node, before the node has a pod.
+    /// The configuration that the operator would send to a node's sidecar, before the node has a
+    /// pod.
     pub(super) fn document(&self, node: usize) -> NodeDesired {
         let is_abroad = |node| self.abroad && node / self.tokens + 1 == self.racks;
-        // The same fields describe a node in its own document, in the list of peers and in the list
-        // of donors.
+        // Build one description of each node, because the same fields serve for the node itself, in
+        // the list of peers and in the list of donors.
         let member = |node: usize| {
             json!({
                 "name": format!("n{node}"), "host": format!("n{node}"), "port": 8101,
@@ -124,7 +128,8 @@ pub(super) fn token(index: usize, count: usize) -> u32 {
     u32::MAX / u32::try_from(count).unwrap() * u32::try_from(index).unwrap() + 1000
 }
 
-/// Node `n` is in rack `n / tokens`, and has token `n % tokens`.
+/// A simulated ring that a test controls. Node `n` is in rack `n / tokens`, and has token `n %
+/// tokens`.
 pub(super) struct Testbed {
     pub(super) plan: Plan,
     pub(super) ring: Ring,
@@ -132,7 +137,8 @@ pub(super) struct Testbed {
     /// ring must heal without one.
     pub(super) copies_when_apart: bool,
     diverged_reviews: Vec<u32>,
-    /// The files of each node's store at the last review.
+    /// The files of each node's store at the last periodic check. A killed node restarts with these
+    /// files.
     synced: Vec<StoreFiles>,
     review_at: Duration,
 }
@@ -152,7 +158,7 @@ impl DerefMut for Testbed {
 }
 
 impl Testbed {
-    /// A ring with empty stores that has begun to serve.
+    /// Starts a ring with empty stores, and runs it until it serves.
     pub(super) fn new(plan: Plan) -> Self {
         let mut world = Self::starting(plan);
         if world.plan.desired.is_some() {
@@ -191,7 +197,8 @@ impl Testbed {
         world
     }
 
-    /// The nodes of the plan, without orphaned pods.
+    /// The indexes of the ring's nodes. Leaves out old pods that still run after they were
+    /// replaced.
     pub(super) fn all(&self) -> Range<usize> {
         0..self.plan.racks * self.plan.tokens
     }
@@ -222,7 +229,8 @@ impl Testbed {
         self.start_pod(node, uid, format!("n{node}"), 0);
     }
 
-    /// Sends a node a changed desired document, and makes its engine read the seeds at once.
+    /// Changes a node's desired state, sends it to the node, and makes its engine reload the list
+    /// of peers at once.
     pub(super) fn edit(&mut self, node: usize, change: impl FnOnce(&mut NodeDesired)) {
         let pod = &self.nodes[node];
         let Some(mut document) = pod.disk.desired.clone().filter(|_| pod.has_pod()) else {
@@ -234,7 +242,7 @@ impl Testbed {
         self.read_seeds(node);
     }
 
-    /// Gives a node the desired state of the plan.
+    /// Sends a node the settings for leader-based replication from the test's [`Plan`].
     pub(super) fn tell_desired(&mut self, node: usize) {
         let order = self.plan.order();
         self.edit(node, |document| document.order = order);
@@ -271,7 +279,7 @@ impl Testbed {
         self.edit(node, |it| it.donors.retain(|donor| donor.name == name));
     }
 
-    /// Whether a node is serving, and has no order to discard its proof.
+    /// Whether a node is serving, and has not been told to discard its proof.
     pub(super) fn keeps_data(&self, node: usize) -> bool {
         let pod = &self.nodes[node];
         pod.outline()
@@ -295,7 +303,8 @@ impl Testbed {
         self.remove_pod(node);
     }
 
-    /// Starts a killed node; its lifecycle resumes, or copies another replica.
+    /// Starts a killed node. Its sidecar decides whether to resume from the node's files, or to
+    /// copy another replica.
     pub(super) fn restart(&mut self, node: usize) {
         self.say(format!("n{node} starts"));
         self.start(node, false);
@@ -309,8 +318,8 @@ impl Testbed {
         self.ring.freeze(node, Freeze::Store);
     }
 
-    /// An administrator sets the engine's state through the admin port. A lifecycle that notices
-    /// the change copies a replica.
+    /// Sets the engine's run state through the admin port, as an administrator would. If the
+    /// sidecar notices the change, it copies the data from a replica again.
     pub(super) fn set_state(&mut self, node: usize, state: RunState) {
         self.with_engine(node, |engine, now| engine.handle_state(now, state));
     }
@@ -329,8 +338,8 @@ impl Testbed {
         self.ring.run(end.saturating_sub(self.ring.now));
     }
 
-    /// Probes a node, and orders a full copy if its engine asks for one. If two sides stay
-    /// diverged, the side with fewer committed entries is told to copy.
+    /// Probes a node, and tells it to make a full copy if its engine asks for one. If replicas stay
+    /// diverged, a replica with fewer committed log entries is told to copy.
     fn review(&mut self, node: usize) {
         if self.plan.lasting {
             self.synced[node] = self.nodes[node].files(self.now);
@@ -353,7 +362,8 @@ impl Testbed {
         }
     }
 
-    /// Runs until a condition holds; false if it does not within the limit.
+    /// Runs until the condition `holds` is true. Returns false if that does not happen within
+    /// `limit`.
     pub(super) fn reaches(&mut self, limit: Duration, holds: impl Fn(&Self) -> bool) -> bool {
         let start = self.now;
         while !holds(self) {
@@ -380,7 +390,7 @@ impl Testbed {
         self.nodes[node].engine().map(Engine::state)
     }
 
-    /// The replica that leads the token of a node with a majority.
+    /// The leader of `node`'s token, if there is a leader that a majority of the replicas follows.
     pub(super) fn leader(&self, node: usize) -> Option<usize> {
         self.replicas(node).find(|&replica| {
             let facts = self.facts(replica);
@@ -388,7 +398,8 @@ impl Testbed {
         })
     }
 
-    /// Whether every node serves, votes, and has all entries of a leader with a majority.
+    /// Whether every node serves, may vote, and has all log entries of its leader. A majority must
+    /// follow that leader.
     pub(super) fn is_in_sync(&self) -> bool {
         self.all().all(|node| {
             let Some(leader) = self.leader(node) else {

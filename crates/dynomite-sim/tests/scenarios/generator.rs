@@ -1,5 +1,5 @@
-//! Runs the generator's first seeds, and the shrunk schedules of the bugs that the generator has
-//! found.
+//! Tests the ring with randomly generated schedules of faults. Runs the first few seeds, and the
+//! minimised schedules that reproduce earlier bugs.
 
 use std::fs;
 use std::path::Path;
@@ -10,12 +10,12 @@ use dynomite_sim::generator::{Schedule, run};
 use dynomite_sim::mutation::Without;
 use serde_json::{Value, json};
 
-/// The number of consecutive seeds with which each saved schedule runs, because a change of the
-/// code shifts a schedule's timing.
+/// Each saved schedule of faults runs with this many consecutive seeds, because a change of the
+/// code shifts the schedule's timing.
 const TIMINGS: u64 = 2;
 
-/// A schedule in which a ring of this shape gets these actions, with a delay of some seconds after
-/// each.
+/// Builds a schedule of faults that applies `actions` to a ring with the configuration `shape`. A
+/// delay of a few seconds follows each action.
 pub(crate) fn schedule(shape: &Value, actions: &Value, seed: u64) -> Schedule {
     let actions = actions.as_array().unwrap().iter();
     let step = |it| json!({"action": it, "pause_ms": 1000 + seed * 700 % 5000});
@@ -72,8 +72,9 @@ fn schedules_that_found_faults() {
     expect_none_fails(saved.into_iter().flat_map(timings));
 }
 
-/// Searches the generator's seeds for an outage that occurs only without the protection. Only a
-/// seed whose schedule contains all these `words` can show that outage, so other seeds are skipped.
+/// Searches the random schedules of faults for an outage that occurs only if the safeguard
+/// `without` is disabled. Skips each schedule whose text does not contain all `words`, because it
+/// cannot show that outage.
 fn expect_outage(without: Protection, words: &[&str]) {
     let Some(()) = test_tier::only_long() else {
         return;
@@ -81,7 +82,8 @@ fn expect_outage(without: Protection, words: &[&str]) {
     let shows = |seed: &u64| {
         let schedule = Schedule::of_seed(*seed);
         let text = schedule.to_string();
-        // Both failure messages of the liveness check contain this word.
+        // Recognise an outage by this word, because both failure messages of the liveness check
+        // contain it.
         let is_outage = |it: String| it.contains(" majority");
         words.iter().all(|it| text.contains(it))
             && (run(&schedule, Without::Engine(without)).failure).is_some_and(is_outage)

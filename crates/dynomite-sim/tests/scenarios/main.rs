@@ -1,8 +1,8 @@
 //! Runs every scenario with a few fixed seeds at each consistency level. A long run also tries new
 //! seeds for some time.
 //!
-//! `DYNOMITE_SIM_SEED=7` runs only that seed. Odd seeds run with leaders, and even seeds in the
-//! classical mode.
+//! `DYNOMITE_SIM_SEED=7` runs only that seed. Odd seeds run with leaders, and even seeds with
+//! leaderless replication (the classical mode).
 
 mod generator;
 mod oracles;
@@ -48,42 +48,49 @@ fn seeds_that_found_faults() {
     for (scenario, seed) in [
         // A node must warm up again while the pod of another replica is replaced.
         (Scenario::DroppedEvent, 12),
-        // A node becomes ready with the old list of quorum racks from its volume.
+        // A node becomes ready while it still uses an old list, read from its volume, of the racks
+        // that count for the quorum.
         (Scenario::RackReturns, 5),
-        // The only rack in the quorum is behind a rack that is being removed, and each waits for
-        // the other.
+        // The only rack that counts for the quorum has older data than a rack that is being
+        // removed. Each rack waits for the other.
         (Scenario::SilentRack, 96),
-        // The last replica stops before its fresh copy is in its files.
+        // The last replica stops before it has saved the data that it has just copied from a donor.
         (Scenario::AllDeleted, 44),
-        // All pods of the new home stop after the old home has stopped taking writes, and before
-        // their first election.
+        // The home moves to another datacenter. After the old home has stopped accepting writes,
+        // all pods of the new home stop before their first election.
         (Scenario::TroubledSwitchover, 4),
-        // A recreated resource has another size than its volumes, and the status must state the
-        // right size.
+        // A DynomiteCluster is recreated with another size than its volumes were written for. The
+        // status must state the right size.
         (Scenario::Overlap, 63),
-        // A leader drops a write, answers the read behind it, and hands over.
+        // A leader drops a write, answers the read that follows the write, and transfers the
+        // leadership.
         (Scenario::Overlap, 186),
-        // The home moves while a restore holds it out of service.
+        // The home moves to another datacenter while a restore keeps the ring out of service.
         (Scenario::BackupOverlap, 15),
-        // A leaving node gets its desired document again, in the same pass that deletes its pod.
+        // The operator resends the desired state to a node that is being removed, in the same
+        // reconciliation that deletes the node's pod.
         (Scenario::BackupOverlap, 42),
-        // A durable leader resumes with the count of writes from the beginning of its term.
+        // The leader of a ring with durable writes restarts from its files, with a count of writes
+        // that dates from the beginning of its term.
         (Scenario::ForcedPromotion, 1_798_876_823),
-        // All nodes are ready, while the leader of a durable ring does not accept writes yet.
+        // All nodes are ready, while the leader of a ring with durable writes does not accept
+        // writes yet.
         (Scenario::AllDeleted, 1_798_876_831),
-        // No store is killed, so every held node must keep its proof.
+        // The ring is taken out of service and released. No store is killed, so every node must
+        // keep its proof.
         (Scenario::HeldRing, 1_799_039_279),
-        // The promoted ring accepts writes before its first election.
+        // A ring that was promoted to be the home accepts writes before its first election.
         (Scenario::ForcedPromotion, 1_799_039_281),
-        // The new home copies the old home, which has stopped taking writes, and would lead without
-        // the old home's request ids.
+        // The new home copies the data of the old home, which has stopped accepting writes. The new
+        // home would then lead without knowing the ids of the requests that the old home has
+        // executed.
         (Scenario::Databases, 1_049_459_643),
-        // A classical node has lost its data and copied a donor. The two then outvoted the third
-        // replica, which had a quorum write.
+        // In a leaderless ring, a node lost its data and copied a donor. The two then outvoted the
+        // third replica, which had a write that a quorum had acknowledged.
         (Scenario::Splits, 2038),
         (Scenario::Splits, 102_014),
-        // One node lost writes in a comparison and again in a later copy, and both records of loss
-        // had the same id.
+        // One node lost writes twice: when diverged replicas were compared, and in a later copy
+        // from a donor. The reports of both losses had the same id.
         (Scenario::Splits, 1_799_150_092),
         // A terminating pod needs the new address of a replica that has restarted.
         (Scenario::AllDeleted, 1_799_150_027),
@@ -109,7 +116,8 @@ fn durable_lone_leader() {
     seeds(Scenario::DurableLoneLeader, &[1, 2]);
 }
 
-/// A long run reaches these seeds in all scenarios.
+/// Runs three scenarios with seed 7, which makes writes durable. A long run uses such seeds in all
+/// scenarios.
 #[test]
 fn durable_rings_roll_change_their_size_and_move_their_home() {
     for scenario in [
@@ -241,7 +249,8 @@ fn overlap() {
 #[test]
 fn backup_overlap() {
     seeds(Scenario::BackupOverlap, &[3, 13, 23, 34]);
-    // A restore may be refused, so the usual seeds alone would not show that any succeeds.
+    // Also run a seed whose restore must succeed. The scenario allows a refused restore, so the
+    // seeds above could pass without any success.
     let log = run(Scenario::BackupOverlap, 10, Without::Nothing)
         .unwrap()
         .log;

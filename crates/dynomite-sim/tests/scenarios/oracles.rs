@@ -1,5 +1,5 @@
-//! Mutation tests which show that every oracle can fail: when a safeguard is disabled, some seed
-//! must violate the oracle.
+//! Tests that each of the simulator's correctness checks (*oracles*) can fail. Each test disables a
+//! safeguard, and expects that some seed then fails the check.
 
 use dynomite_engine::Protection;
 use dynomite_order::Protection as Rule;
@@ -16,7 +16,8 @@ const NO_CAUSE: &str = "lost without a cause";
 /// Asserts that some seed fails with one of the `expected` messages.
 #[track_caller]
 fn expect_complaint(scenario: Scenario, without: Without, expected: &[&str]) {
-    // The effect of clock jumps is checked only in the classical mode, which has the even seeds.
+    // For clock jumps, use only even seeds. They select leaderless replication, the only mode in
+    // which the effect of clock jumps is checked.
     let step = 1 + u64::from(without == Without::SteadyClock);
     expect_among((1..60).map(|it| it * step), scenario, without, expected);
 }
@@ -28,7 +29,8 @@ fn expect_of_schedule(shape: &Value, actions: &Value, without: Without, expected
     expect_one((1..40).filter_map(failure), without, expected);
 }
 
-/// Asserts that local writes need `rule`: without it, the fault `trouble` causes the `expected`
+/// Asserts that writes which a datacenter other than the home acknowledges itself (local writes)
+/// need the safety rule `rule`. Without the rule, the fault `trouble` must cause the `expected`
 /// failure.
 #[track_caller]
 fn expect_need(rule: Rule, trouble: &str, expected: &str) {
@@ -87,8 +89,8 @@ fn a_durable_ring_needs_each_of_its_rules() {
 
 #[test]
 fn planned_steps_need_each_rule_that_keeps_writes_at_dc_one() {
-    // Try many seeds. Only one seed in a dozen needs the planner's rule, and any change to the
-    // elections changes which seeds those are.
+    // Try many seeds, because only one seed in a dozen needs the operator's rule about unreplicated
+    // writes. Any change to the elections changes which seeds those are.
     for (without, seeds) in [(Without::Drain, 1..10), (Without::LoneWrites, 18..100)] {
         expect_among(seeds, Scenario::RoughRoll, without, &[NO_CAUSE]);
     }

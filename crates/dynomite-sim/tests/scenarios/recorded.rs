@@ -1,5 +1,5 @@
-//! Checks that this release can read the documents that were recorded from a real ring of commit
-//! d68b99e.
+//! Tests that this release can read the JSON documents that an earlier release wrote. They were
+//! recorded from a real ring at commit d68b99e.
 //!
 //! The ring had three racks, was backed up and restored, and then one node copied a replica.
 //! CONTRIBUTING.md has the command that records `recorded/` again. Names, times and digests change
@@ -24,9 +24,9 @@ use serde_json::Value;
 const TOKEN: Token = Token(1_383_429_731);
 const KEYS: u64 = 405;
 const BACKUP_ID: &str = "20261225T223227Z-a358246e939297eb-first";
-/// The id of the engine that coordinated all writes, and the number of those writes.
+/// The id of the engine that received all writes from the clients, and the number of those writes.
 const WRITES: (&str, u64) = ("1a342a4a9e98542f", 446);
-/// The prefix of each recorded node's files, and the proof of its data.
+/// For each recorded node, the prefix of its file names and the kind of proof that it had.
 const NODES: [(&str, ProofKind); 2] = [
     ("restored", ProofKind::Restored),
     ("copied", ProofKind::WarmUp),
@@ -72,7 +72,8 @@ fn the_cluster_is_valid_and_keeps_its_status() {
 fn the_token_record_alone_shows_that_the_ring_has_served() {
     let mut resource: DynomiteCluster = read("cluster.json");
     resource.status = None;
-    // The token of a removed rack can come only from the record.
+    // Remove a rack from the spec, so that its token can come only from the ConfigMap that records
+    // the ring's tokens.
     resource.spec.racks.pop();
     let cluster = cluster(&resource);
     let observed = Observed {
@@ -87,7 +88,8 @@ fn the_token_record_alone_shows_that_the_ring_has_served() {
     assert_eq!(ring.tokens.hash_tag, None);
 }
 
-/// Format 2 adds `placement.json`. The sample is of a later ring, `ring0`.
+/// Tests format 2 of the ConfigMap that records the ring's tokens. That format adds
+/// `placement.json`. The sample was recorded later, from another ring named `ring0`.
 #[test]
 fn the_token_record_of_format_2_has_the_hash_tag() {
     let mut resource: DynomiteCluster = read("cluster.json");
@@ -157,7 +159,8 @@ fn reports_and_node_records_show_the_same_proof() {
     }
 }
 
-/// The sample is from a ring with leaders, of the release that introduced this format.
+/// Tests that format 2 of the sidecar's node record is readable, with its counts of keys and
+/// writes. The release that introduced the format wrote the sample, in a ring with leaders.
 #[test]
 fn a_node_record_of_format_2_has_its_account_and_position() {
     let record: Record = read("record-format-2.json");
@@ -170,7 +173,8 @@ fn a_node_record_of_format_2_has_its_account_and_position() {
     assert_eq!(position.history, 18_017_420_600_858_482_511);
 }
 
-/// The sample is from a follower, of the release that introduced this format.
+/// Tests that a node can resume from its files with format 3 of the sidecar's node record, but not
+/// with older formats. The release that introduced format 3 wrote that sample on a follower.
 #[test]
 fn only_a_node_record_of_format_3_lets_its_node_resume() {
     let formats = [
@@ -184,7 +188,8 @@ fn only_a_node_record_of_format_3_lets_its_node_resume() {
     );
 }
 
-/// The sample is from a ring that has grown to two nodes.
+/// Tests that format 4 of the sidecar's node record has the owners of the token ranges. The sample
+/// is from a ring that has grown to two nodes.
 #[test]
 fn a_node_record_of_format_4_has_the_ring_map_and_is_no_earlier_record() {
     let (format, record): (u32, Record) = read("record-format-4.json");

@@ -40,7 +40,7 @@ fn add(facts: &mut BucketFacts, directory: &Directory) {
     facts.manifests.insert(directory.clone(), asked);
 }
 
-/// Adds an upload that failed before its manifest was written.
+/// Adds a failed backup, which has a data object but no backup manifest.
 fn add_failed(facts: &mut BucketFacts, directory: &Directory) {
     facts.listing.push(ObjectFacts {
         key: format!("{directory}1-0.rdb"),
@@ -139,13 +139,14 @@ fn retention_keeps_what_any_rule_wants() {
         oldest_first,
         RetentionDecision::Delete(directories[..2].to_vec())
     );
-    // A backup may still be running after its manifest is written.
+    // Retention must skip a backup that is still running, even if its manifest is already written.
     facts.running.insert(directories[0].clone());
     let waits = Catalog::new("p", &facts).retention("u", keep(3), None, now);
     assert_eq!(waits, RetentionDecision::Delete(directories[1..2].to_vec()));
 }
 
-/// A ring that has lost its data keeps taking backups, which are good but empty.
+/// Tests that empty backups do not push out the last backup with data. A ring that has lost its
+/// data keeps taking backups, which are valid but empty.
 #[test]
 fn retention_keeps_the_newest_backup_that_has_keys_beside_newer_empty_ones() {
     let mut facts = BucketFacts::default();
@@ -172,7 +173,7 @@ fn retention_keeps_the_newest_backup_that_has_keys_beside_newer_empty_ones() {
     };
     let expired = RetentionDecision::Delete(vec![older.clone(), empty.clone()]);
     assert_eq!(retention(&facts), expired);
-    // Once a newer backup has keys, the old backup loses its protection.
+    // Once a newer backup has keys, retention may delete the old backup with keys.
     add(&mut facts, newest);
     let expired = RetentionDecision::Delete(directories[..3].to_vec());
     assert_eq!(retention(&facts), expired);
@@ -187,7 +188,7 @@ fn unread_backups_count_towards_the_retention_count() {
     for directory in &directories {
         add(&mut facts, directory);
     }
-    // The manifests between the three oldest and the two newest backups are not read.
+    // Leave the manifests of all but the three oldest and the two newest backups unread.
     for directory in &directories[3..8] {
         facts.manifests.remove(directory);
     }
@@ -261,12 +262,13 @@ fn orphans_are_old_and_proven_to_belong_to_no_backup() {
     let late = BEGIN + 25 * HOUR;
     assert_eq!(orphans(&failed, late).len(), 1);
     assert_eq!(orphans(&failed, BEGIN + 24 * HOUR).len(), 0);
-    // The clock has gone back.
+    // Nothing counts as orphaned if the clock has gone back.
     assert_eq!(orphans(&failed, BEGIN - HOUR).len(), 0);
     let mut running = failed.clone();
     running.running.insert(directory.clone());
     assert_eq!(orphans(&running, late).len(), 0);
-    // The listing shows no manifest, and the manifest was not requested by its key.
+    // Nothing counts as orphaned if only the listing, and no direct request, shows that the backup
+    // manifest is missing.
     let mut stale = failed.clone();
     stale.manifests.clear();
     assert_eq!(orphans(&stale, late).len(), 0);
@@ -274,7 +276,8 @@ fn orphans_are_old_and_proven_to_belong_to_no_backup() {
     let asked = ManifestLookup::Unknown("503".to_owned());
     unknown.manifests.insert(directory.clone(), asked);
     assert_eq!(orphans(&unknown, late).len(), 0);
-    // One recent object: another operator may be uploading.
+    // Nothing counts as orphaned while one object is recent, because another operator may be
+    // uploading.
     let mut young = failed.clone();
     young.listing.push(ObjectFacts {
         key: format!("{directory}2-0.rdb"),
@@ -282,7 +285,8 @@ fn orphans_are_old_and_proven_to_belong_to_no_backup() {
         modified: at(late - HOUR),
     });
     assert_eq!(orphans(&young, late).len(), 0);
-    // The object of an abandoned attempt, next to the object that the manifest lists.
+    // An object from an abandoned upload attempt is orphaned, because the backup manifest lists
+    // another object.
     let mut attempts = BucketFacts::default();
     add(&mut attempts, &directory);
     let given_up = format!("{directory}1-1.rdb.zst.enc");
@@ -292,7 +296,8 @@ fn orphans_are_old_and_proven_to_belong_to_no_backup() {
         modified: at(BEGIN),
     });
     assert_eq!(orphans(&attempts, late), [given_up]);
-    // The operator that takes the backup may not have seen its own manifest yet.
+    // Nothing counts as orphaned while the backup runs, because the operator that takes it may not
+    // have seen the backup's manifest yet.
     attempts.running.insert(directory);
     assert_eq!(orphans(&attempts, late).len(), 0);
 }
@@ -329,8 +334,8 @@ enum Kind {
     Truncated,
 }
 
-/// A bucket with backups of two rings. Each entry gives whether the backup is of the second ring,
-/// its hour, and its state.
+/// Builds a bucket with backups of two rings. Each tuple has three parts: whether the backup
+/// belongs to the second ring, the hour of its start, and its state.
 fn bucket(backups: &[(bool, i64, Kind)]) -> (BucketFacts, Vec<(Directory, Kind)>) {
     let mut facts = BucketFacts::default();
     let mut all = Vec::new();
@@ -417,8 +422,8 @@ proptest! {
                     prop_assert!(matches!(kind, Some((_, Kind::Good))));
                     prop_assert_eq!(directory.place.uid(), "u");
                 }
-                // After the deletions, retention deletes nothing more and finds the same newest
-                // backup.
+                // Check that a second run of the retention deletes nothing more, and finds the same
+                // newest backup.
                 let mut after = facts.clone();
                 for entry in catalog.entries() {
                     if deleted.contains(&entry.directory) {

@@ -11,9 +11,10 @@ const TRAILER: usize = 10;
 
 pub struct DumpedKey {
     pub key: RdbKey,
-    /// `None` if the value or the name is too large to keep in memory.
+    /// The value in the format of `DUMP`. `None` if the value or the key's name is too large to
+    /// keep in memory.
     pub payload: Option<Vec<u8>>,
-    /// The offset after the value.
+    /// The offset in the snapshot at which the value ends.
     end: u64,
     format: u16,
 }
@@ -36,9 +37,9 @@ impl DumpedKey {
     }
 }
 
-/// Streams the payload of a value that is too large to keep in memory, from a second pass over its
-/// snapshot. The payload is the key's type byte, all [parts](Self::part), and the
-/// [trailer](Self::trailer).
+/// Streams the `RESTORE` payload of a value that is too large to keep in memory, while the snapshot
+/// is read a second time. The payload consists of the key's type byte, all [parts](Self::part), and
+/// the [trailer](Self::trailer).
 pub struct LargeDump {
     rest: Range<u64>,
     format: u16,
@@ -84,8 +85,8 @@ pub struct KeyDumps {
 }
 
 impl KeyDumps {
-    /// Buffers chosen keys of up to `limit` bytes as stored in the file. Other keys are not
-    /// buffered.
+    /// Creates an extractor that buffers each chosen key, if it has at most `limit` bytes in the
+    /// file. Other keys are not buffered.
     pub fn new(limit: usize) -> Self {
         Self {
             reader: Reader::new(),

@@ -111,8 +111,8 @@ fn values_of_every_encoding_become_their_commands() {
 
 #[test]
 fn values_above_the_limit_are_refused_with_their_place() {
-    // The largest value has 2.3 kB in the file; a value that is larger only when unpacked becomes
-    // RESTORE.
+    // The largest value has 2.3 kB in the file, so a limit of 3 kB suffices. A value that exceeds
+    // the limit only when decompressed becomes `RESTORE`.
     let fits = commands_in(REDIS_7, 100, 3000).expect("held");
     assert!(of_key(&fits, "string:compressed").contains_key("RESTORE"));
     for limit in [0, 100, 2000] {
@@ -129,7 +129,7 @@ fn values_above_the_limit_are_refused_with_their_place() {
 
 #[test]
 fn integers_of_every_width_are_signed() {
-    // A listpack with 7, 13, 16, 24, 32 and 64 bits, as Redis writes them.
+    // Listpack integers of 7, 13, 16, 24, 32 and 64 bits, as Redis writes them.
     let elements: [&[u8]; 7] = [
         &[0x7f, 1],
         &[0xdf, 0xff, 2],

@@ -1,12 +1,13 @@
-//! Decodes values from the bytes of a file. A value that cannot be decoded is `None`, and is
-//! written as `RESTORE`.
+//! Decodes the values of an RDB file. For a value that cannot be decoded, the result is `None`, and
+//! the caller writes a `RESTORE` command instead.
 
 use dynomite_protocol::rdb::{Collection, ValueReader};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Value {
     String(Vec<u8>),
-    /// Arguments of a command that adds elements; each element has `width` arguments.
+    /// A collection, as the command `verb` that adds elements and the arguments of that command.
+    /// Each element has `width` arguments.
     Elements {
         verb: &'static [u8],
         width: usize,
@@ -14,7 +15,7 @@ pub(super) enum Value {
     },
 }
 
-/// The string that `bytes` begin with.
+/// Decodes the RDB string at the start of `bytes`.
 pub(super) fn text(bytes: &[u8], limit: usize) -> Option<Vec<u8>> {
     ValueReader::new(bytes, limit).text()
 }
@@ -39,13 +40,13 @@ pub(super) fn decode(encoding: u8, bytes: &[u8], limit: usize) -> Option<Value> 
         Some(())
     })?;
     if verb == b"ZADD" {
-        // An RDB has the member first, but `ZADD` has the score first.
+        // Swap each pair, because an RDB has the member first, but `ZADD` has the score first.
         all.as_chunks_mut::<2>()
             .0
             .iter_mut()
             .for_each(|pair| pair.swap(0, 1));
     }
-    // No command can create an empty value.
+    // Treat an empty collection as undecodable, because no command that adds elements creates one.
     let fine = bytes.at_end() && !all.is_empty() && all.len().is_multiple_of(width);
     fine.then_some(Value::Elements { verb, width, all })
 }

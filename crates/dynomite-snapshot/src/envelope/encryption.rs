@@ -1,12 +1,14 @@
-//! Encrypts in pieces. Any changed, missing, added or moved piece is detected.
+//! Encrypts a stream in pieces of 64 KiB. Decryption detects any changed, missing, added or moved
+//! piece.
 //!
 //! ```text
 //! magic:8  salt:32  ( piece:65536 tag:16 )*  ( last piece:0 to 65536  tag:16 )
 //! ```
 //!
-//! The STREAM construction with AES-256-GCM: the nonce of a piece is its number and whether it is
-//! the last. The key is derived by HKDF-SHA256 from the caller's key, the salt and the object's
-//! context, so no two objects share a key, and nonces can begin at 0 in each.
+//! This is the STREAM construction with AES-256-GCM. The nonce of a piece consists of the piece's
+//! number and a flag for the last piece. HKDF-SHA256 derives the AES key from the caller's key, the
+//! salt and a text that identifies the object. So no two objects share a key, and the nonces of
+//! each object can begin at 0.
 
 use std::fmt;
 
@@ -26,7 +28,7 @@ const PIECE: usize = 64 << 10;
 /// The size of the authentication tag that encryption adds to a piece.
 const TAG: usize = MAX_TAG_LEN;
 
-/// The bytes that encryption adds: before the first piece, and to each piece.
+/// How many bytes encryption adds: first the size of the header, then the size of each piece's tag.
 pub const OVERHEAD: (usize, usize) = (MAGIC.len() + SALT, TAG);
 
 #[derive(Clone)]
@@ -45,7 +47,7 @@ impl fmt::Debug for EncryptionKey {
     }
 }
 
-/// The key of one object, and the number of its next piece.
+/// The encryption key of one object, and the number of the next piece to encrypt or decrypt.
 struct Pieces {
     key: LessSafeKey,
     number: u32,
@@ -77,9 +79,10 @@ impl Pieces {
 
 pub(super) struct Seal {
     pieces: Option<Pieces>,
-    /// Magic and salt, until they are written.
+    /// The header (magic bytes and salt). It is emptied when it is written.
     head: Vec<u8>,
-    /// The current piece. A full piece waits until it is clear whether it is the last.
+    /// The plaintext of the current piece. A full piece is encrypted only once it is clear whether
+    /// it is the last, because that changes its nonce.
     piece: Vec<u8>,
 }
 
@@ -128,9 +131,10 @@ impl Seal {
 pub(super) struct Open {
     key: EncryptionKey,
     context: Vec<u8>,
-    /// `None` until the salt was read.
+    /// The object's key and piece counter; `None` until the salt has been read from the header.
     pieces: Option<Pieces>,
-    /// Magic and salt, or the current piece.
+    /// Buffered input: first the header (magic bytes and salt), and then the current encrypted
+    /// piece.
     held: Vec<u8>,
 }
 
@@ -155,7 +159,8 @@ impl Open {
                 Some(_) => PIECE + TAG,
             };
             if self.held.len() == full {
-                // More bytes follow, so this is not the last piece.
+                // Decrypt the full piece without the flag for the last piece, because more bytes
+                // follow.
                 self.open(false, out)?;
             }
             let (fitting, rest) = bytes.split_at(bytes.len().min(full - self.held.len()));
@@ -198,7 +203,8 @@ impl Open {
     }
 }
 
-/// The encryption context of an object: it decrypts only as the data of this backup and token.
+/// The text that identifies a snapshot when its encryption key is derived. The object then decrypts
+/// only as the data of this ring, backup and token.
 pub fn context(uid: &str, backup: &str, token: dynomite_protocol::token::Token) -> Vec<u8> {
     format!("{uid}/{backup}/{token}").into_bytes()
 }

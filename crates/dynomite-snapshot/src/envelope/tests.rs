@@ -196,7 +196,8 @@ fn windows_that_would_take_much_memory_are_refused() {
     assert!(matches!(refused, Err(EnvelopeError::Damaged(_))));
 }
 
-/// The expected bytes were computed with Python's `hmac` and `cryptography`.
+/// Tests the encrypted format against bytes that were computed independently, with Python's `hmac`
+/// and `cryptography`.
 #[test]
 fn sealed_bytes_are_as_documented() {
     let object = pack(Compression::None, true, b"hello", 5);

@@ -1,4 +1,4 @@
-//! Decides which keys of a source are copied.
+//! Decides which keys of an input snapshot (a *source*) are copied when snapshots are re-sharded.
 
 use dynomite_protocol::hash::Placement;
 use dynomite_protocol::rescale::MOVE_KEY_PREFIX;
@@ -8,7 +8,8 @@ use crate::databases::{DatabaseShare, mark};
 use crate::rdb::RdbKey;
 use crate::token_ranges::Ownership;
 
-/// Whether a key is copied.
+/// Whether a key is copied. A `Stray` key is in the target's token range, but is not copied,
+/// because the node that wrote the snapshot did not own it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum KeyFate {
     Yes,
@@ -18,19 +19,20 @@ pub(super) enum KeyFate {
 
 pub(super) struct KeyChoice {
     pub(super) placement: Placement,
-    /// Whether the ring of the sources may have had no hash tag.
+    /// Whether the input snapshots may come from a ring that had no hash tag.
     pub(super) untagged: bool,
     pub(super) target: Ownership,
     pub(super) share: DatabaseShare,
     pub(super) source: Option<Ownership>,
     pub(super) source_was_first_group: bool,
-    /// For each duplicate key, how many occurrences are yet to come; 0 once the key is copied.
+    /// For each key that is in several input snapshots, how many occurrences are yet to come; 0
+    /// once the key is copied.
     pub(super) duplicates: Duplicates,
 }
 
 impl KeyChoice {
-    /// Whether the choice needs the full name of each key. A copy that only renumbers databases
-    /// does not.
+    /// Whether the full name of each key in `database` is needed to decide if the key is copied. It
+    /// is not needed if the filter only renumbers databases.
     pub(super) fn needs_names(&self, database: u32) -> bool {
         let keeps_all = || self.source.is_none() && self.target == Ownership::everything();
         self.share == DatabaseShare::ByToken || self.share.holds(database).is_none() && !keeps_all()
@@ -44,7 +46,8 @@ impl KeyChoice {
         }
     }
 
-    /// Whether the key is taken from this source, if several sources have it.
+    /// Whether to copy this occurrence of a key that several snapshots may have. The snapshot of
+    /// the node that held databases 1 to 15 wins, or else the last snapshot.
     fn wins(&mut self, key: &RdbKey) -> bool {
         if self.duplicates.is_empty() {
             return true;
@@ -59,8 +62,8 @@ impl KeyChoice {
 
     fn by_token(&self, key: &RdbKey) -> KeyFate {
         let token = self.placement.token(&key.name);
-        // A file from a node's volume may have the engine's internal keys of a rescale. They are
-        // never copied.
+        // Never copy the engine's internal keys for key migrations. A file from a node's volume may
+        // contain them.
         if key.name.starts_with(MOVE_KEY_PREFIX) || !self.target.owns(token) {
             return KeyFate::No;
         }
@@ -73,8 +76,8 @@ impl KeyChoice {
         } else if self.untagged || source.shared(&self.target) > 0 {
             KeyFate::Stray
         } else {
-            // This source is read only for its databases other than 0, so its keys here do not
-            // count as strays.
+            // Do not count the key as a stray. This snapshot's token range does not overlap the
+            // target's, and the snapshot is read only for its databases other than 0.
             KeyFate::No
         }
     }

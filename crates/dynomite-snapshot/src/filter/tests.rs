@@ -101,7 +101,8 @@ fn two_nodes_become_three() {
     let mut found = BTreeMap::new();
     for token in &three {
         let part = copy(&sources, Ownership::new(&three, *token), 64);
-        // A library twice would make the store refuse the file.
+        // The function library must be copied only once, because a store refuses a file that has it
+        // twice.
         assert_eq!(summary(&part).functions, 1);
         assert_eq!(summary(&part).checksum, Checksum::Right);
         found.extend(entries(&part));
@@ -111,7 +112,7 @@ fn two_nodes_become_three() {
 
 #[test]
 fn keys_that_a_source_did_not_own_come_from_their_owner_only() {
-    // Both sources hold all keys, but each owns only half of them.
+    // Use two input snapshots that both hold all keys, although each owns only half of them.
     let two = ring(2);
     let sources: Vec<(&[u8], Option<Ownership>)> = two
         .iter()
@@ -185,7 +186,8 @@ fn the_replication_fields_of_the_source_are_left_out() {
         summary(&copied).aux,
         BTreeMap::from([("some".to_owned(), "b".to_owned())])
     );
-    // The size hint is unchanged for the whole ring, and halved for half of the ring.
+    // The RDB's hint of the key count must stay the same in a copy of the whole token space, and be
+    // halved in a copy of half of it.
     assert!(copied.windows(5).any(|at| at == b"\xfe\x00\xfb\x28\x14"));
     let key = Placement::default().token(b"k");
     let half = Ownership::new(&[Token(key.0.wrapping_add(1 << 31))], key);
@@ -292,7 +294,7 @@ fn the_first_group_gets_the_other_databases_of_recorded_files_whatever_their_tok
     let tokens = ring(3);
     let range = |place: usize| Ownership::new(&tokens, tokens[place]);
     for bytes in [REDIS_6, REDIS_7, VALKEY_9] {
-        // An older release has sharded all databases by token.
+        // Build snapshots as an older release wrote them, with all databases sharded by token.
         let parts = [0, 1, 2].map(|it| copy(&[(bytes, None)], range(it), 5000));
         for (place, share) in [
             (0, DatabaseShare::All),

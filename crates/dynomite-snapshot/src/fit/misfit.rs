@@ -1,4 +1,5 @@
-//! The obstacles to a restore, each with its advice.
+//! Lists the reasons why data cannot be restored onto a ring. Each message tells the user what to
+//! do.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -17,9 +18,11 @@ pub enum Misfit {
         data: StoreKind,
         ring: StoreKind,
     },
-    /// Keys would have to move between tokens. These are the tokens of the data.
+    /// The keys would have to be re-sharded, which this kind of store does not support. Holds the
+    /// tokens of the data.
     Resharding(Vec<Token>, MissingAbility),
-    /// A tar stream was written by a newer release than a store of the ring.
+    /// The files in a tar snapshot were written by a newer Kvrocks release than a store of the ring
+    /// runs.
     Release {
         writer: Release,
         store: Release,
@@ -32,36 +35,39 @@ pub enum Misfit {
     Format {
         object: String,
         rdb: Version,
-        /// The newest format that the stores read.
+        /// The newest RDB version that the ring's stores can read.
         reads: Version,
-        /// The version of the store that wrote the object, if a manifest records it.
+        /// The version of the store that wrote the object, if a backup manifest records it.
         writer: Option<String>,
         stores: BTreeSet<Release>,
     },
-    /// Files must be merged, but none of their RDB versions can express all the others.
+    /// Several RDB files must be merged into one, but none of their RDB versions can hold the data
+    /// of all the files.
     Mixed {
         newest: Version,
-        /// An RDB version that `newest` cannot express.
+        /// An RDB version whose data is not valid in the version `newest`.
         other: Version,
     },
     Token(Token),
-    /// There is nothing to restore, or no ring.
+    /// There is no data to restore, or the ring has no nodes. Holds the name of what is missing.
     Empty(&'static str),
-    /// A token occurs twice, or files with and without tokens are mixed.
+    /// The input is ambiguous. For example, two files have the same token, or only some files have
+    /// a token.
     Ambiguous(String),
     Key(String),
     Room {
-        /// Memory or disk.
+        /// The resource that is too small: "memory" or "disk".
         what: &'static str,
         token: Token,
         needed: u64,
         has: u64,
     },
-    /// Accompanies a `Room` obstacle of the first group, if the data has keys in databases other
-    /// than 0.
+    /// A hint that more nodes may not help, because the nodes of this token hold all databases
+    /// other than 0. It accompanies a `Room` error of those nodes, if the data has keys in such
+    /// databases.
     FirstGroupFull(Token),
     Unknown {
-        /// Memory or disk.
+        /// The resource whose capacity is unknown: "memory" or "disk".
         what: &'static str,
         why: String,
     },

@@ -58,8 +58,8 @@ fn one_node_loads_alone() {
 
 #[test]
 fn another_number_of_nodes_shares_the_snapshots() {
-    // Token 0 owns everything above HALF, and token HALF owns 1 to HALF. A third node at a quarter
-    // takes over half of the second range.
+    // In the backup, token 0 owns all hashes above `HALF`, and token `HALF` owns 1 to `HALF`. The
+    // target ring's third node, at `HALF / 2`, takes over half of the second range.
     let plan = fits(&manifest(&[0, HALF]), &target_ring(&[0, HALF / 2, HALF])).expect("fits");
     assert_eq!(objects(&plan.nodes[0]), ["0-0.rdb.zst.enc"]);
     assert_eq!(objects(&plan.nodes[1]), ["2147483648-0.rdb.zst.enc"]);
@@ -144,7 +144,7 @@ fn a_store_that_was_full_gets_its_own_data_back() {
     for (has, fit) in [(1_999_999, true), (1_780_000, true), (1_770_000, false)] {
         assert_eq!(fits(&manifest, &memory(has)).is_ok(), fit, "{has}");
     }
-    // A volume's limit is exact.
+    // Unlike the memory limit, the disk limit allows no excess.
     let mut target_ring = target_ring(&[5, HALF]);
     target_ring.disk = Room::Bytes(999_999);
     assert!(fits(&manifest, &target_ring).is_err());
@@ -186,7 +186,7 @@ fn file_of_any_store_is_shared_out() {
         assert_eq!((node.parts[0].owned.clone(), node.raw), (None, 500));
         assert!(node.keep.is_some());
     }
-    // The files of several stores, each of which has keys of every token.
+    // Files without tokens may each have keys of every token, so every node must read both files.
     let plan = fits_files(&[file(None), file(None)], &target_ring(&[0, HALF])).expect("fits");
     assert!(
         plan.nodes
@@ -281,7 +281,8 @@ fn the_first_group_reads_the_objects_with_other_databases_and_needs_room_for_the
     let misfits = fits(&backup, &ring).expect_err("the first group is too small");
     assert_eq!(misfits[1..], [Misfit::FirstGroupFull(Token(HALF))]);
 
-    // The id of a group may be the end of another group's range.
+    // The replica group with databases 1 to 15 has no token range here. Its id equals the token of
+    // another group, and the plan must not confuse the two.
     ring.first_group = Some(FirstGroup::WithoutRange(Token(HALF)));
     for (backup, memory) in [(backup, 2_000_000), (manifest(&tokens), 0)] {
         let load = fits(&backup, &ring).expect("fits").nodes.remove(3);

@@ -1,10 +1,11 @@
-//! How hard the segments of a busy ring are compressed.
+//! Chooses how hard a busy ring compresses its archive segments, the objects in which it uploads
+//! its log.
 //!
-//! Compression is most of the archive's work, and an archive that falls behind gets a gap. Values
-//! that are already compressed or encrypted gain little from that work.
+//! Compression is most of the work of archiving, and log entries are lost from the archive if the
+//! uploads fall behind. Values that are already compressed or encrypted gain little from that work.
 
-/// The segment size from which a ring counts as busy. A smaller segment shows that the uploads keep
-/// up easily.
+/// A ring counts as busy if an archive segment has at least this many uncompressed bytes. A smaller
+/// segment shows that the uploads keep up easily.
 const BUSY_BYTES: usize = 2 << 20;
 
 /// After this many lightly compressed segments, one segment is compressed normally, to check again
@@ -17,7 +18,8 @@ pub struct Effort {
 }
 
 impl Effort {
-    /// Whether the next segment, with `raw` uncompressed bytes, is compressed only lightly.
+    /// Whether to use the fastest compression for the next archive segment, which has `raw`
+    /// uncompressed bytes.
     pub fn is_light(self, raw: usize) -> bool {
         raw >= BUSY_BYTES && self.light_segments_left > 0
     }

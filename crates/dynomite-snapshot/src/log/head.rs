@@ -1,4 +1,6 @@
-//! The head of a chain: how far the chain reaches, and which entries continue it.
+//! Tracks how far a *chain*, an unbroken series of archived log segments, reaches. The chain's
+//! *head* is the small object that stores this, and it decides which log entries may continue the
+//! chain.
 
 use dynomite_protocol::archive::{ArchivedEntry, Stamp};
 use dynomite_protocol::cursor::Cursor;
@@ -12,24 +14,24 @@ use crate::rdb::crc64_of;
 
 const FORMAT_VERSION: u32 = 1;
 
-/// How far an entry's timestamp may go back before that breaks the chain. The clocks of two leaders
-/// always differ a little.
+/// How far a log entry's timestamp may go back before the entry cannot continue the chain. The
+/// margin is needed because the clocks of two leaders always differ a little.
 const CLOCK_SKEW_MARGIN: SignedDuration = SignedDuration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Head {
-    /// The [`Stamp::layout`] of all entries in the chain, which changes when keys move between
-    /// nodes.
+    /// Identifies how keys were spread over the nodes when the chain's entries were written
+    /// ([`Stamp::layout`]). It changes when keys move between nodes.
     pub layout: u64,
-    /// The chain starts just after this entry.
+    /// The log entry just before the first entry of the chain.
     pub first: Cursor,
     /// When the chain began.
     pub from: Timestamp,
-    /// The end of the last segment.
+    /// The last log entry of the chain's last segment.
     pub sealed: Cursor,
-    /// The last entry of the chain. The entries after `sealed` and up to this entry are empty, and
-    /// have the term of `sealed`.
+    /// The last log entry of the chain. The entries after `sealed` are in no segment, because they
+    /// have no writes and the same Raft term as `sealed`.
     pub last: Cursor,
     /// The chain has all writes up to and including this time.
     pub until: Timestamp,
@@ -51,7 +53,7 @@ pub enum HeadError {
     Damaged,
 }
 
-/// Why an entry cannot continue a chain.
+/// Why a log entry cannot continue a chain (an unbroken series of archive segments).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChainBreak {
     #[error("the log does not continue the archived entries")]
@@ -65,7 +67,8 @@ pub enum ChainBreak {
 }
 
 impl Head {
-    /// A chain that begins after the entry `first`.
+    /// Creates the head of an empty chain of archive segments, which begins after the log entry
+    /// `first`.
     pub fn begin(first: Cursor, stamp: Stamp) -> Self {
         let from = time_of(stamp.unix_millis);
         Self {
@@ -110,27 +113,29 @@ impl Head {
         format!("{:016x}", crc64_of(text.as_bytes()))
     }
 
-    /// Whether the entry is in the chain, as far as the head shows. A [`Walk`](super::Walk) checks
-    /// this exactly.
+    /// Whether the log entry `cursor` is in this chain of archive segments, judging only by the
+    /// chain's bounds. A [`Walk`](super::Walk), which reads the segments, checks this exactly.
     pub fn contains(&self, cursor: Cursor) -> bool {
         lies_between(self.first, cursor, self.sealed) || self.ends_with(cursor)
     }
 
-    /// Whether only empty entries follow this entry.
+    /// Whether `cursor` is at or after the end of the chain's last segment, so that only empty log
+    /// entries follow it.
     pub(super) fn ends_with(&self, cursor: Cursor) -> bool {
         cursor.entry.term == self.last.entry.term && lies_between(self.sealed, cursor, self.last)
     }
 
-    /// Adds the entry after `last`, and returns whether the entry needs a segment. If it does, the
-    /// head may be stored only after [`seal`](Self::seal) and the segment's upload.
+    /// Appends the log entry after `last` to the chain, and returns whether the entry must be
+    /// stored in an archive segment. If it must, call [`seal`](Self::seal) and upload the segment
+    /// before storing this head.
     pub fn extend(&mut self, entry: &ArchivedEntry) -> Result<bool, ChainBreak> {
         let previous = self.last.entry;
         if entry.id.number <= previous.number || !may_follow(previous.term, entry.id.term) {
             return Err(ChainBreak::Fork);
         }
         if let Some(stamp) = entry.stamp {
-            // The next entry may still get the same timestamp, so the chain is complete only up to
-            // one tick earlier.
+            // Count the chain as complete only up to one millisecond before this entry, because the
+            // next entry may get the same timestamp.
             let until = earlier(time_of(stamp.unix_millis), TICK);
             if stamp.layout != self.layout {
                 return Err(ChainBreak::Layout);
@@ -146,8 +151,8 @@ impl Head {
         Ok(needs_record(previous.term, entry))
     }
 
-    /// Returns the name of the segment for all entries after `sealed`, and advances `sealed` to
-    /// that segment's end.
+    /// Closes an archive segment with all log entries since the previous segment, and returns its
+    /// name. Advances `sealed` to the new segment's end.
     pub fn seal(&mut self, suffix: u64, compressed: bool, encrypted: bool) -> SegmentName {
         SegmentName {
             after: std::mem::replace(&mut self.sealed, self.last),
@@ -160,19 +165,20 @@ impl Head {
     }
 }
 
-/// Whether a segment must store the entry. Empty entries are omitted, except for the first of each
-/// term, so that the term of every omitted entry is known.
+/// Whether an archive segment must store this log entry. Empty entries are omitted, except for the
+/// first of each Raft term, so that the term of every omitted entry is known.
 pub(super) fn needs_record(previous: Term, entry: &ArchivedEntry) -> bool {
     !entry.effects.is_empty() || entry.repairs.is_some() || entry.id.term != previous
 }
 
-/// Whether the term `later` may follow `earlier` in a log. Terms that no election created are
-/// unordered, and may appear anywhere.
+/// Whether the Raft term `later` may follow `earlier` in a log. Special terms that no election
+/// created may appear anywhere.
 fn may_follow(earlier: Term, later: Term) -> bool {
     earlier <= later || !later.is_elected()
 }
 
-/// Whether a log from `first` to `last` may have the entry `cursor`.
+/// Whether the entry `cursor` can be part of a log that runs from `first` to `last`, judging by
+/// entry numbers and terms.
 pub(super) fn lies_between(first: Cursor, cursor: Cursor, last: Cursor) -> bool {
     let (low, entry, high) = (first.entry, cursor.entry, last.entry);
     let term_fits = if low.term == high.term && low.term.is_elected() {

@@ -1,10 +1,11 @@
-//! The archive of a ring's log, from which the data of any moment can be rebuilt (point-in-time
-//! recovery).
+//! Stores a ring's log in a bucket (the *archive*), so that the data of any moment can be rebuilt
+//! (point-in-time recovery).
 //!
 //! A *group* is the replicas of one token. Its log entries are stored in objects called *segments*.
 //! A *chain* is an unbroken series of segments, and its *head* is a small object that records how
-//! far the chain reaches. A *base* is a backup that the chains of all groups continue, and a
-//! *window* is a period in which every moment can be restored.
+//! far the chain reaches. A *base* is a backup onto which the chains of all groups can be replayed.
+//! A *window* is a period in which every moment can be restored, and a *survey* is a scan of the
+//! archive.
 //!
 //! ```text
 //!  first                                 sealed         last
@@ -15,15 +16,15 @@
 //!
 //! | files, in reading order | contents |
 //! |---|---|
-//! | `names` | the keys of heads and segments |
+//! | `names` | the object keys of heads and segments |
 //! | `head` | how far a chain reaches, and what breaks it |
 //! | `segment` | encodes log entries as an object, and decodes them |
 //! | `effort` | how hard segments are compressed |
-//! | `walk` | the segments and entries that continue a snapshot |
-//! | `segment_index` | what earlier surveys have listed |
-//! | `survey` | the chains in a bucket, and the backups that they continue |
+//! | `walk` | picks the segments and entries to replay onto a snapshot |
+//! | `segment_index` | caches the listings of earlier surveys |
+//! | `survey` | finds the chains in a bucket, and their base backups |
 //! | `windows` | the tasks that list the restorable times, and find a time |
-//! | `retention` | what the retained period needs |
+//! | `retention` | the base backups that the retention period needs |
 //! | `sample` | synthetic chains for tests |
 
 mod effort;

@@ -1,11 +1,14 @@
-//! The keys of heads and segments.
+//! Builds and parses the object keys of the log archive. A *segment* holds log entries of one
+//! replica group. A *chain* is an unbroken series of segments, and its *head* records how far it
+//! reaches.
 //!
 //! ```text
 //! PREFIX/NAMESPACE/CLUSTER_log/UID/heads/GROUP/CHAIN.json
 //! PREFIX/NAMESPACE/CLUSTER_log/UID/segments/GROUP/CHAIN/LAST-AFTER-UNTIL-SUFFIX.log.zst.enc
 //! ```
 //!
-//! No cluster has `_` in its name, so listings of a cluster's backups never include these objects.
+//! A cluster's name cannot contain `_`, so listings of a cluster's backups never include these
+//! objects.
 
 use std::fmt;
 
@@ -16,19 +19,19 @@ use jiff::Timestamp;
 use super::head::lies_between;
 use crate::layout::{Place, strip};
 
-/// The first 20 bits of a chain's suffix, if the next 28 bits identify the data that the chain
-/// continues (see [`ChainName::on_base`]).
+/// A marker in the first 20 bits of the suffix of a chain's name. It shows that the next 28 bits
+/// identify the data that the log started from (see [`ChainName::on_base`]).
 const BASE_TAG: u64 = 0xba5e0;
 
-/// Distinguishes the chains of a group. A later chain has a greater name, also when compared as
-/// text.
+/// The name of one chain of archive segments, unique within its replica group. A later chain has a
+/// greater name, also when compared as text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ChainName {
     serial: u32,
     suffix: u64,
 }
 
-/// The location of an unbroken part of one group's log.
+/// Identifies a chain: the archive segments that hold an unbroken part of one replica group's log.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Chain {
     pub place: Place,
@@ -36,15 +39,17 @@ pub struct Chain {
     pub name: ChainName,
 }
 
-/// The last part of a segment's key. These names sort by the number of `last`.
+/// The file name of an archive segment, which says which log entries the segment holds. These names
+/// sort by the number of the entry `last`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentName {
-    /// The entry before the segment's first entry.
+    /// The log entry just before the segment's first entry.
     pub after: Cursor,
     pub last: Cursor,
-    /// With this segment, the chain has all writes up to and including this time.
+    /// This segment and the earlier segments of its chain have all writes up to and including this
+    /// time.
     pub until: Timestamp,
-    /// Random, so that two uploaders never write the same object.
+    /// A random number, so that two uploading nodes never write the same object.
     pub suffix: u64,
     pub compressed: bool,
     pub encrypted: bool,
@@ -58,15 +63,16 @@ impl ChainName {
         }
     }
 
-    /// Like [`after`](Self::after), for a log that continues the data with this
-    /// [base](dynomite_protocol::order::OrderPosition::base). The base is encoded in the suffix,
-    /// because older releases would reject an additional field in the head.
+    /// Names a new chain of archive segments, like [`after`](Self::after). The name's suffix also
+    /// encodes [`base`](dynomite_protocol::order::OrderPosition::base), the id of the data that the
+    /// log started from. The id is not in the chain's head object, because older releases would
+    /// reject an additional field there.
     pub fn on_base(previous: Option<Self>, base: u64, random: u16) -> Self {
         Self::after(previous, Self::base_mark(base) | u64::from(random))
     }
 
-    /// Whether the chain may continue the data with this base. Names from older releases encode no
-    /// base, and fit any data.
+    /// Whether this chain's log may have started from the data with the id `base`. Names from older
+    /// releases encode no such id, and match any data.
     pub fn fits(self, base: u64) -> bool {
         self.suffix >> 44 != BASE_TAG || (self.suffix ^ Self::base_mark(base)) >> 16 == 0
     }
@@ -92,17 +98,18 @@ impl fmt::Display for ChainName {
 }
 
 impl Chain {
-    /// The prefix of the keys of a group's heads.
+    /// The prefix of the object keys of a replica group's chain heads. Each head records how far
+    /// one chain of archive segments reaches.
     pub fn heads_of(place: &Place, group: Token) -> String {
         format!("{}heads/{group}/", place.log())
     }
 
-    /// The chain whose head has this key, in a store with this prefix.
+    /// Parses the object key of a chain's head, in a backup store with this `prefix`.
     pub fn of_head(prefix: &str, key: &str) -> Option<Self> {
         Self::parse(prefix, key.strip_suffix(".json")?).filter(|it| it.head_key() == key)
     }
 
-    /// Like [`of_head`](Self::of_head), for a store with any prefix.
+    /// Like [`of_head`](Self::of_head), but accepts any prefix.
     pub fn of_any_head(key: &str) -> Option<Self> {
         const PARTS_AFTER_PREFIX: usize = 6;
         let prefix = key
@@ -137,7 +144,7 @@ impl Chain {
         )
     }
 
-    /// The prefix of the keys of its segments.
+    /// The prefix of the object keys of this chain's archive segments.
     pub fn segments(&self) -> String {
         format!("{}segments/{}/{}/", self.place.log(), self.group, self.name)
     }
@@ -146,8 +153,9 @@ impl Chain {
         format!("{}{name}", self.segments())
     }
 
-    /// The text that ties an object's checksums and encryption to its location. It is the object's
-    /// key without the prefix, so that an archive can be moved.
+    /// The text that goes into an object's checksums and encryption, so that a renamed object is
+    /// detected. It is the object's key without the user's prefix, so that a whole archive can
+    /// still be moved.
     pub(super) fn binding(&self, key: &str) -> String {
         key[self.place.prefix().len()..]
             .trim_start_matches('/')
@@ -171,7 +179,8 @@ impl SegmentName {
         (name.to_string() == text).then_some(name)
     }
 
-    /// Whether the segment has the entry after `cursor`, as far as its name shows.
+    /// Whether this archive segment has the log entry after `cursor`, judging only by the segment's
+    /// name.
     pub(super) fn continues(&self, cursor: Cursor) -> bool {
         cursor != self.last && lies_between(self.after, cursor, self.last)
     }

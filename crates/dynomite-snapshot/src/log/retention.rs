@@ -1,4 +1,5 @@
-//! Which base backups are needed to restore any moment of the retention period.
+//! Decides which base backups are needed to restore any moment of the retention period. A base
+//! backup is a full backup onto which the archived log is replayed.
 
 use std::collections::BTreeSet;
 
@@ -8,16 +9,17 @@ use super::survey::Survey;
 use super::{Base, earlier};
 use crate::layout::Directory;
 
-/// Up to this many base backups are kept within the period, whatever the retention policy says. The
-/// log can be trimmed only when a base becomes older than the period. That would never happen if
-/// the policy deleted all bases sooner.
+/// Up to this many base backups are kept within the retention period, whatever the retention policy
+/// for backups says. The log can be trimmed only when a base backup becomes older than the period.
+/// That would never happen if the policy deleted all base backups sooner.
 const BASES_PER_PERIOD: i32 = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogRetention {
     /// How far back a restore can go.
     pub period: SignedDuration,
-    /// The base backups of running point-in-time restores. They are kept, with their log.
+    /// The base backups that running point-in-time restores use. They are kept, together with the
+    /// archived log after them.
     pub replayed: BTreeSet<Directory>,
 }
 

@@ -1,4 +1,4 @@
-//! Synthetic chains, for the tests of all crates that read an archive.
+//! Builds synthetic log archives, for the tests of all crates that read an archive.
 
 use dynomite_protocol::archive::ArchivedEntry;
 use dynomite_protocol::cursor::Cursor;
@@ -10,7 +10,7 @@ use super::{Chain, Head, SegmentEncoder, SegmentError};
 
 use crate::manifest::LogPosition;
 
-/// A position in the first term of history 1.
+/// The position of log entry `number`, in Raft term 1 of a log whose id (`history`) is 1.
 pub fn position(group: Token, number: u64, time: Timestamp) -> LogPosition {
     let (counter, leader) = (1, 1);
     let entry = EntryId {
@@ -24,7 +24,8 @@ pub fn position(group: Token, number: u64, time: Timestamp) -> LogPosition {
     }
 }
 
-/// Extends the head by the entries, and returns the key and the bytes of their segment.
+/// Appends `entries` to a chain of archive segments as one new segment, and updates the chain's
+/// `head`. Returns the segment's object key and bytes.
 pub fn segment(
     chain: &Chain,
     head: &mut Head,

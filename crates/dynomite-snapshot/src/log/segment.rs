@@ -1,12 +1,13 @@
-//! Encodes log entries as a segment object, and decodes them, as a stream.
+//! Encodes and decodes *segments*, the objects in which log entries are archived. Both directions
+//! stream.
 //!
 //! ```text
 //! object:  "DYNLOG" 0 1   length:2  header (JSON)  crc:8   envelope( record*  end )
 //! record:  flags:1  length:4  number:8  [time:8]  [term:16]  [repairs:8]  effects  crc:8
 //! ```
 //!
-//! Each checksum covers the object's key and everything before it. So a reader can use a record at once,
-//! and a large entry, which is spread over many records, needs little memory.
+//! Each checksum covers the object's key and all data before the checksum. So a reader can use a
+//! record at once. A large log entry is split into many records, and so needs little memory.
 
 use bytes::{Buf, BufMut, Bytes};
 use crc_fast::Digest;
@@ -24,7 +25,8 @@ use crate::rdb::crc64;
 
 const MAGIC: &[u8] = b"DYNLOG\0";
 const FORMAT_VERSION: u8 = 1;
-/// Bytes before the header, bytes of the fields that every record begins with, and bytes of a checksum.
+/// Three sizes in bytes: of what precedes the JSON header, of the fields that every record begins
+/// with, and of a checksum.
 const PREAMBLE: usize = MAGIC.len() + 3;
 const FIXED: usize = 13;
 const CRC: usize = 8;
@@ -37,27 +39,28 @@ const HAS_REPAIRS: u8 = 4;
 const MORE: u8 = 8;
 const END: u8 = 16;
 
-/// The part of a segment that is never encrypted.
+/// The JSON header of an archive segment. It is never encrypted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct SegmentHeader {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_id: Option<String>,
-    /// The release of the uploader's store. An older store may not know all commands in the
-    /// segment.
+    /// The release of the store on the node that uploaded the segment. An older store may not know
+    /// all commands in the segment.
     pub store: String,
 }
 
-/// An entry, or a part of a large entry. Its checksum has been verified.
+/// A decoded log entry, or a part of a large entry. Its checksum has been verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Piece {
     pub id: EntryId,
     pub time: Option<Timestamp>,
-    /// See [`ArchivedEntry::repairs`].
+    /// Present if the entry sets the current values of all keys that this many preceding entries
+    /// wrote. See [`ArchivedEntry::repairs`].
     pub repairs: Option<u64>,
     /// The entry's replicated commands. If `more` is set, they may end in the middle of a command.
     pub effects: Bytes,
-    /// Whether the next piece belongs to the same entry.
+    /// Whether the log entry continues in the next `Piece`.
     pub more: bool,
 }
 
@@ -82,7 +85,7 @@ pub enum SegmentError {
 pub struct SegmentEncoder {
     pack: Pack,
     crc: Digest,
-    /// The bytes before the envelope, until they are written.
+    /// The uncompressed and unencrypted start of the object. It is emptied when it is written.
     header: Vec<u8>,
     records: Vec<u8>,
     previous: EntryId,
@@ -95,8 +98,8 @@ pub struct SegmentDecoder {
     binding: String,
     crc: Digest,
     opened: Option<(SegmentHeader, Unpack)>,
-    /// The header, while it is incomplete. After that, the unpacked records, which are unread from
-    /// `taken` on.
+    /// A buffer that first collects the segment's header. Afterwards it holds the decrypted and
+    /// decompressed records, of which the first `taken` bytes have been read.
     held: Vec<u8>,
     taken: usize,
     term: Term,
@@ -131,8 +134,8 @@ fn strip_checksum<'a>(crc: &mut Digest, bytes: &'a [u8]) -> Result<&'a [u8], Seg
 }
 
 impl SegmentEncoder {
-    /// Starts a segment. For an encrypted segment, `key` holds the key's id, the key, and a random
-    /// salt.
+    /// Starts to encode an archive segment. For an encrypted segment, `key` holds the encryption
+    /// key's id, the key, and a random salt.
     pub fn new(
         chain: &Chain,
         name: &SegmentName,
@@ -166,13 +169,14 @@ impl SegmentEncoder {
         })
     }
 
-    /// See [`Effort`](super::Effort). Call it before the first entry.
+    /// Switches to the fastest compression, when [`Effort`](super::Effort) advises that. Call it
+    /// before the first log entry.
     pub fn compress_lightly(&mut self) -> Result<(), SegmentError> {
         Ok(self.pack.compress_lightly()?)
     }
 
-    /// Takes an entry, and appends the finished part of the object to `out`. With `more`, the next
-    /// call continues the commands of the same entry.
+    /// Encodes a log entry, and appends the finished part of the segment to `out`. With `more`, the
+    /// next call continues the commands of the same entry.
     pub fn push(
         &mut self,
         entry: &ArchivedEntry,
@@ -263,13 +267,13 @@ impl SegmentDecoder {
         }
     }
 
-    /// The segment's header, which is available before the first piece is returned.
+    /// The archive segment's header. It is available before the first log entry is returned.
     pub fn header(&self) -> Option<&SegmentHeader> {
         self.opened.as_ref().map(|(header, _)| header)
     }
 
-    /// Consumes `input` up to the next piece. `None` means that more input is needed. `keys` looks
-    /// up an encryption key by its id.
+    /// Consumes `input` until it has decoded the next log entry, or a part of a large entry. `None`
+    /// means that more input is needed. `keys` looks up an encryption key by its id.
     pub fn next(
         &mut self,
         input: &mut &[u8],
@@ -290,8 +294,8 @@ impl SegmentDecoder {
         }
     }
 
-    /// Call this after the last byte, to get the remaining pieces. Only its result `None` proves
-    /// that the segment is complete.
+    /// Returns the remaining log entries, one piece in each call. Call it after the last input. The
+    /// segment is known to be complete only once this returns `None`.
     pub fn finish(&mut self) -> Result<Option<Piece>, SegmentError> {
         let mut is_unpacked = false;
         loop {
@@ -307,7 +311,7 @@ impl SegmentDecoder {
         }
     }
 
-    /// Reads the header, if it is complete.
+    /// Parses the archive segment's header, if all its bytes have arrived.
     fn open(&mut self, keys: &dyn Fn(&str) -> Option<EncryptionKey>) -> Result<(), SegmentError> {
         let Some([magic @ .., version, high, low]) = self.held.first_chunk::<PREAMBLE>() else {
             return Ok(());
@@ -335,7 +339,7 @@ impl SegmentDecoder {
         Ok(())
     }
 
-    /// Reads the next record, if it is complete.
+    /// Decodes the next record (a log entry or a part of one), if all its bytes have arrived.
     fn record(&mut self) -> Result<Option<Piece>, SegmentError> {
         let rest = &self.held[self.taken..];
         if self.has_ended && !rest.is_empty() {

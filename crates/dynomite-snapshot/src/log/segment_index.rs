@@ -1,5 +1,5 @@
-//! A cache of each chain's segment listing, so that the next survey (a scan of the archive) lists
-//! only what is new.
+//! Caches the bucket listing of each *chain*, an unbroken series of archived log segments. The next
+//! *survey* (a scan of the archive) then lists only the new segments.
 //!
 //! ```text
 //!  ├─ oldest page ─┼─── known ───┼─ checked again ─┼─── known ───┼─ new ─┤ head
@@ -20,13 +20,15 @@ use crate::bucket::{TaskBucket, TaskError, page};
 use crate::layout::Place;
 use crate::manifest::LogPosition;
 
-/// Pages of a chain that each survey lists again.
+/// How many cached pages of a chain's listing each survey fetches again, to detect missing
+/// segments.
 const CHECKED_PAGES: usize = 2;
-/// The pages of a chain that a search for a restore time lists after the newest base backup. The
-/// replay detects any later hole.
+/// How many pages of segments after the newest base backup are listed when a restore searches for
+/// its target time. If a later segment is missing, the replay detects that.
 const SEARCHED_PAGES: usize = 4;
 
-/// The cached listings of one bucket. Losing them costs one full listing. Clones share them.
+/// The cached listings of all archive segments in one bucket. Clones share the cache. If it is
+/// lost, the bucket is listed in full once more.
 #[derive(Clone, Debug, Default)]
 pub struct SegmentIndexes(Arc<Mutex<BTreeMap<Chain, SegmentIndex>>>);
 
@@ -39,7 +41,7 @@ impl SegmentIndexes {
         self.lock().get(chain).cloned().unwrap_or_default()
     }
 
-    /// Forgets those chains of a ring that have no segments left.
+    /// Drops the cached listing of each of the ring's segment chains that has no segments left.
     pub(super) fn retain(&self, ring: &Place, has_segments: impl Fn(&Chain) -> bool) {
         self.lock()
             .retain(|chain, _| chain.place != *ring || has_segments(chain));
@@ -48,24 +50,24 @@ impl SegmentIndexes {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct SegmentIndex {
-    /// The known runs of segments, in the order of their keys.
+    /// The known runs of consecutive archive segments, sorted by object key.
     runs: Vec<Run>,
-    /// The key after which the next check begins.
+    /// The object key after which the next check for missing segments begins.
     checked: Option<String>,
 }
 
-/// Consecutive segments without a hole, described as if they were one segment.
+/// Consecutive archive segments with none missing, described as if they were one segment.
 #[derive(Clone, Debug)]
 struct Run {
     name: SegmentName,
     bytes: u64,
-    /// The key of its last segment.
+    /// The object key of the run's last segment.
     key: String,
 }
 
 impl Run {
-    /// Trims the run to the part after `cursor`. Its size is estimated as if all entries were
-    /// equally large.
+    /// Trims this run of segments to the part after the log entry `cursor`. The new size is
+    /// estimated as if all entries were equally large.
     fn begin_after(&mut self, cursor: Cursor) {
         let length = |from: Cursor| u128::from(self.name.last.entry.number.0 - from.entry.number.0);
         let bytes = u128::from(self.bytes) * length(cursor) / length(self.name.after).max(1);
@@ -79,8 +81,9 @@ impl Run {
 }
 
 impl SegmentIndex {
-    /// Replaces the cached runs with one listed page, within that page's key range. No run may span
-    /// the key `after`.
+    /// Updates the cache from one page of a bucket listing, which began after the object key
+    /// `after`. The page replaces all cached runs of segments in its range of keys. No cached run
+    /// may span `after`.
     pub(super) fn note_page(
         &mut self,
         chain: &Chain,
@@ -114,7 +117,8 @@ impl SegmentIndex {
         self.runs.splice(from..to, listed);
     }
 
-    /// Lists one page, and returns the key after which the next page begins.
+    /// Lists one page of archive segments and caches it. Returns the object key after which the
+    /// next page begins.
     async fn list(
         &mut self,
         bucket: &mut impl TaskBucket,
@@ -126,8 +130,8 @@ impl SegmentIndex {
         Ok(objects.last().filter(|_| more).map(|it| it.key.clone()))
     }
 
-    /// Lists all new segments after the oldest page, which ends with the key `oldest`, and checks a
-    /// few known pages again.
+    /// Brings the cache up to date: lists all new archive segments, and a few cached pages again.
+    /// The caller has already listed the first page, which ends with the object key `oldest`.
     pub(super) async fn renew(
         &mut self,
         bucket: &mut impl TaskBucket,
@@ -137,7 +141,7 @@ impl SegmentIndex {
     ) -> Result<(), TaskError> {
         let end = self.runs.last().map(|it| &it.key);
         if oldest.is_some() && end > oldest {
-            // Somebody may have put a missing segment back.
+            // List the last gap again, because somebody may have put a missing segment back.
             if let Some(key) = self.before_last_hole() {
                 self.list(bucket, chain, Some(key)).await?;
             }
@@ -155,7 +159,8 @@ impl SegmentIndex {
         let is_whole = end.is_some_and(|it| Some(it.name.last) == head.map(|it| it.sealed));
         let mut after = oldest.and(end.map(|it| &it.key).max(oldest)).cloned();
         loop {
-            // Save the progress, so that an interrupted survey continues from here.
+            // Save the cache after each page, so that an interrupted scan of the archive continues
+            // from here.
             known.lock().insert(chain.clone(), self.clone());
             if is_whole || after.is_none() {
                 return Ok(());
@@ -171,8 +176,9 @@ impl SegmentIndex {
         hole.map(|(one, _)| one.key.clone())
     }
 
-    /// Lists only the first pages after a base backup. For the rest of the chain, it assumes that
-    /// the head is right and no segment is missing.
+    /// Lists only the first few pages of archive segments after `start`, the log position of a base
+    /// backup. Assumes that no later segment is missing, up to the end that the chain's `head`
+    /// records.
     pub(super) async fn sample(
         &mut self,
         bucket: &mut impl TaskBucket,
@@ -218,7 +224,8 @@ impl SegmentIndex {
         Ok(())
     }
 
-    /// The runs after a cursor, as a bucket listing would return them if each run were one segment.
+    /// The cached segments after the log entry `start`, in the form of a bucket listing. Each run
+    /// of consecutive segments appears as one object.
     pub(super) fn listing(&self, chain: &Chain, start: Cursor) -> Vec<ObjectFacts> {
         let later = self
             .runs

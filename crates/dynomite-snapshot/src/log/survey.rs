@@ -1,4 +1,5 @@
-//! A *survey* finds a ring's chains in a bucket, and the backups that they continue. It reads no
+//! Scans a ring's log archive; such a scan is called a *survey*. It finds the *chains* (unbroken
+//! series of log segments), and the backups onto which they can be replayed. It downloads no
 //! segment.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,37 +18,38 @@ use crate::catalog::lacks;
 use crate::layout::{Directory, Place};
 use crate::manifest::{LogPosition, Manifest};
 
-/// The survey stops after this many backups in a row that are older than the log and are not usable
-/// as bases.
+/// The survey stops reading backups after this many in a row that are older than the archived log
+/// and are not usable as base backups.
 const MISSES_MAX: usize = 50;
 
-/// A base backup: a backup that the archived log continues for all tokens.
+/// A base backup: a backup onto which the archived log of every token can be replayed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Base {
     pub directory: Directory,
-    /// The first and the last time that can be restored from it.
+    /// The first and the last time that can be restored from this backup and the log after it.
     pub from: Timestamp,
     pub until: Timestamp,
-    /// The chain of each group.
+    /// For each replica group, the chain of segments that is replayed onto the backup.
     pub chains: BTreeMap<Token, ChainName>,
-    /// The key with which it is encrypted.
+    /// The id of the key with which the backup is encrypted.
     pub key_id: Option<String>,
     pub stored_bytes: u64,
-    /// Stored bytes of the segments after it.
+    /// The size in the bucket of the log segments after the backup.
     pub log_bytes: u64,
-    /// Whether a chain has lost a segment or its head, so that `until` is not the chain's end.
+    /// Whether a chain of segments is incomplete, because a segment or the chain's head object is
+    /// missing. `until` may then be earlier than the chain's real end.
     pub is_cut: bool,
 }
 
 #[derive(Default)]
 pub(crate) struct Survey {
     pub(crate) chains: BTreeMap<Chain, ChainFacts>,
-    /// Oldest first, by `from`.
+    /// The base backups, sorted by the first time that each can restore.
     pub(super) bases: Vec<Base>,
-    /// All manifests that were read.
+    /// All backup manifests that were read.
     pub(crate) manifests: BTreeMap<Directory, Manifest>,
-    /// The newest intact backup that was taken from the ring, not derived from the log. It need not
-    /// be a base.
+    /// The newest intact backup that was taken from the live ring, and not rebuilt from the
+    /// archived log. It need not be a base backup.
     pub(crate) newest: Option<Directory>,
 }
 
@@ -55,14 +57,16 @@ pub(crate) struct Survey {
 pub(crate) struct ChainFacts {
     pub(crate) head: Option<Head>,
     pub(crate) oldest: Option<SegmentName>,
-    /// When the head was written, by the bucket's clock.
+    /// When the chain's head object, which records how far the chain reaches, was last written. The
+    /// time is by the bucket's clock.
     written_at: Timestamp,
     index: SegmentIndex,
-    /// The last key of the oldest page, as long as later segments may be missing from the index.
+    /// The last object key on the first page of the chain's segments. It is set only while later
+    /// segments may be missing from `index`.
     listed_until: Option<String>,
 }
 
-/// How much of each chain is listed.
+/// How many of the archive's segments a scan lists.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Depth {
     /// Everything that is not cached yet.
@@ -112,8 +116,8 @@ impl Survey {
                 Ok(Some(manifest)) => manifest,
                 Ok(None) => continue,
                 Err(error) if error.reason == FAILURE_OBJECT_ARCHIVED => continue,
-                // This may be a backup in cold storage, which not every bucket reports as such.
-                // Skip it if it is not needed.
+                // Skip an unreadable backup that is not needed. It may be in cold storage, which
+                // not every bucket reports as such.
                 Err(error) if !error.is_transient() && survey.can_spare(&directory, log_start) => {
                     continue;
                 }
@@ -140,8 +144,9 @@ impl Survey {
         Ok(survey)
     }
 
-    /// Whether a backup is not needed: it is older than all chains, or a newer base already covers
-    /// the start of the retained log.
+    /// Whether point-in-time restores can do without this backup. That is so if the backup is older
+    /// than the whole archived log, or if a newer base backup already covers the start of the
+    /// retained log.
     fn can_spare(&self, directory: &Directory, log_start: Timestamp) -> bool {
         let is_later = |head: Head| head.from > directory.id.started();
         self.bases.iter().any(|it| it.from <= log_start)
@@ -171,7 +176,8 @@ impl Survey {
         Ok(())
     }
 
-    /// Lists the oldest page of segments of each chain, including chains whose head is missing.
+    /// Lists the first page of each chain of archive segments. Also finds chains whose head object
+    /// (the record of their extent) is missing.
     async fn find_segments(
         &mut self,
         bucket: &mut impl TaskBucket,
@@ -191,7 +197,8 @@ impl Survey {
                     after = group.last().map(|it| it.key.clone());
                     continue;
                 };
-                // Names begin with a hexadecimal digit, so this key skips the rest of the chain.
+                // Continue after the name `g`, to skip the rest of this chain's segments. Their
+                // names begin with a hexadecimal digit, and so sort before `g`.
                 after = Some(format!("{}g", chain.segments()));
                 let facts = self.chains.entry(chain.clone()).or_default();
                 if facts.oldest.is_none() {
@@ -211,9 +218,9 @@ impl Survey {
         }
     }
 
-    /// The latest time at which a chain can have ended, if it has a successor. A leader whose clock
-    /// ran ahead may have left later timestamps in the chain. A replay up to those times would miss
-    /// the successor's writes.
+    /// An upper bound on when a chain of archive segments ended, if its replica group has begun a
+    /// newer chain. A leader whose clock ran ahead may have left later timestamps in the old chain.
+    /// A replay up to those times would miss the newer chain's writes.
     fn latest_end(&self, group: Token, name: ChainName) -> Option<Timestamp> {
         let mut chains = self
             .chains
@@ -247,7 +254,9 @@ impl Survey {
             let Some(start) = &snapshot.log else {
                 return Ok(None);
             };
-            // Two uploaders may each have begun a chain with the same entries.
+            // Collect all chains of segments that may continue this snapshot, and pick the one that
+            // reaches furthest. There can be several, because two nodes may each have begun to
+            // upload the same log entries.
             let mut found = Vec::new();
             for (chain, facts) in &mut self.chains {
                 if chain.group == start.group && facts.may_contain(start.cursor) {
@@ -272,7 +281,8 @@ impl Survey {
 }
 
 impl ChainFacts {
-    /// About when the retained part of the chain begins.
+    /// The approximate time of the oldest log entries that this chain of archive segments still
+    /// has.
     fn start(&self) -> Option<Timestamp> {
         self.oldest
             .map(|it| it.until)
@@ -319,8 +329,9 @@ impl ChainFacts {
     }
 }
 
-/// Whether a backup is in cold storage, which a listing does not show. Lifecycle rules often exempt
-/// small objects, so this tries to read the largest object. The node aborts the download at once.
+/// Whether a backup is in cold storage, which a listing does not show. Finds out by trying to read
+/// the backup's largest object, because lifecycle rules often exempt small objects. The node aborts
+/// the download at once.
 async fn is_cold(
     bucket: &mut impl TaskBucket,
     directory: &Directory,

@@ -1,6 +1,8 @@
-//! Picks the segments and the entries that continue a snapshot up to a time.
+//! Picks the archived log segments, and the entries in them, that are replayed onto a snapshot to
+//! reach a target time.
 //!
-//! Uploads take no lock. So segments may overlap, and a deposed uploader may have left a dead branch:
+//! Uploads take no lock, so segments may overlap. A node that has lost its role as the uploader may
+//! also have left a segment that the log does not continue:
 //!
 //! ```text
 //!  ──(0, 10]──┬──(10, 14] of term 2──(14, 30]── head
@@ -17,20 +19,21 @@ use jiff::Timestamp;
 use super::{Chain, Head, Piece, SegmentName, TICK, earlier};
 use crate::manifest::LogPosition;
 
-/// The next segment is chosen among this many candidates. Twice as many are listed, to see how far
-/// each candidate leads.
+/// The next segment is chosen among this many candidates. Twice as many segments are listed, to see
+/// how far the log continues after each candidate.
 const CHOICES: usize = 64;
 
 /// What the caller of a [`Walk`] does next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// List one page, and call [`Walk::listed`].
+    /// List one page of the objects with the prefix `under` and after the key `after`, and pass it
+    /// to [`Walk::listed`].
     List {
         under: String,
         after: String,
     },
-    /// Give all pieces of this segment to [`Walk::admit`]. Then call [`Walk::finish_segment`], or
-    /// [`Walk::reject_segment`].
+    /// Download this archive segment, and pass each decoded [`Piece`] to [`Walk::admit`]. Then call
+    /// [`Walk::finish_segment`], or [`Walk::reject_segment`] if the segment is unusable.
     Read {
         name: SegmentName,
         bytes: u64,
@@ -63,7 +66,7 @@ pub enum WalkError {
 }
 
 impl WalkError {
-    /// A `CamelCase` reason, for a status.
+    /// The reason in `CamelCase`, as it appears in a resource's status.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::Missing { .. } | Self::Ends { .. } => FAILURE_NO_SUCH_OBJECT,
@@ -73,22 +76,25 @@ impl WalkError {
     }
 }
 
-/// A walk along one chain, from a snapshot to a target time. It keeps about one page of segment
-/// names in memory.
+/// A state machine that tells a restore which archive segments to read, to get from a snapshot to a
+/// target time. It keeps about one page of segment names in memory.
 pub struct Walk {
     chain: Chain,
     head: Option<Head>,
     from: Timestamp,
     time: Option<Timestamp>,
     cursor: Cursor,
-    /// How many pieces of the entry after `cursor` were admitted for replay.
+    /// How many pieces of the log entry after `cursor` have been replayed so far. A large entry is
+    /// split into several pieces.
     admitted: usize,
     until: Timestamp,
     ahead: VecDeque<Listed>,
-    /// The key after which the listing continues; `None` once the listing is complete.
+    /// The object key after which the listing of segments continues; `None` once the listing is
+    /// complete.
     next_page: Option<String>,
     reading: Option<Reading>,
-    /// The end of the last rejected segment, and its fault.
+    /// The number of the last log entry in the latest unusable segment, and the error to report if
+    /// no other segment has those entries.
     rejected: Option<(LogIndex, WalkError)>,
 }
 
@@ -96,23 +102,28 @@ pub struct Walk {
 struct Listed {
     name: SegmentName,
     bytes: u64,
-    /// Whether the segment and its successors lead to the head, and to which entry they lead.
+    /// How good this segment is as the next to replay. Holds whether it and its successors lead to
+    /// the archive's recorded end, and the last log entry that they reach.
     reach: (bool, LogIndex),
 }
 
 struct Reading {
     name: SegmentName,
-    /// The term of the cursor's entry, according to this segment.
+    /// The Raft term of the last replayed log entry, according to this segment. A mismatch shows
+    /// that the segment belongs to another branch of the log.
     term: Term,
-    /// How many pieces of the entry after the cursor to skip, because an interrupted download has
-    /// already admitted them.
+    /// How many pieces of the next log entry to skip, because they were already replayed before the
+    /// download was interrupted.
     repeated: usize,
     has_passed_time: bool,
 }
 
 impl Walk {
-    /// Without a `time`, the walk goes to the chain's end. The head must be read before the first listing,
-    /// or else a segment that is just being added seems to be missing.
+    /// Starts a replay at the snapshot's position `start`. Without a `time`, it continues to the
+    /// end of the chain of segments.
+    ///
+    /// Read `head`, which records that end, before the first listing. Otherwise a segment that is
+    /// just being added seems to be missing.
     pub fn new(
         chain: Chain,
         head: Option<Head>,
@@ -135,13 +146,13 @@ impl Walk {
         }
     }
 
-    /// The walk has covered all writes up to and including this time.
+    /// The time up to which all writes have been replayed, inclusive.
     pub fn until(&self) -> Timestamp {
         self.until
     }
 
-    /// What the caller does next. After an interrupted download, this returns the same segment
-    /// again. No piece is admitted twice.
+    /// What the caller does next. After an interrupted download, this returns the same archive
+    /// segment again. No log entry is replayed twice.
     pub fn step(&mut self) -> Result<Step, WalkError> {
         if self.time.is_some_and(|time| time < self.from) {
             return Err(WalkError::TooEarly(self.from));
@@ -189,7 +200,8 @@ impl Walk {
         Step::Read { name, bytes }
     }
 
-    /// The result when no segment continues from the cursor.
+    /// Decides the outcome when no archive segment has the next log entry: the replay is either
+    /// complete or has failed.
     fn end(&self) -> Result<Step, WalkError> {
         let (under, after, until) = (self.chain.segments(), self.cursor, self.until);
         let is_ahead =
@@ -229,8 +241,8 @@ impl Walk {
         }
     }
 
-    /// Whether the piece is replayed. A replay stops at the first entry that is later than its
-    /// target time.
+    /// Whether the caller should replay `piece`, a log entry or a part of one. Skips what was
+    /// already replayed, and stops at the first entry that is later than the target time.
     pub fn admit(&mut self, piece: &Piece) -> Result<bool, WalkError> {
         let is_known = piece.id.number <= self.cursor.entry.number;
         if !is_known {
@@ -255,14 +267,15 @@ impl Walk {
         Ok(true)
     }
 
-    /// Call this when the segment was read completely and was intact.
+    /// Call this when the current archive segment was read completely and was intact.
     pub fn finish_segment(&mut self) -> Result<(), WalkError> {
         self.check_term()?;
         self.skip_segment();
         Ok(())
     }
 
-    /// Continues after the segment without reading it, and trusts the range in its name.
+    /// Continues after the current archive segment without reading it. Trusts the range of log
+    /// entries in the segment's name.
     pub(super) fn skip_segment(&mut self) {
         let Some(reading) = self.reading.take() else {
             return;
@@ -277,15 +290,16 @@ impl Walk {
         }
     }
 
-    /// Call this when the segment is damaged or missing. The next step looks for another segment
-    /// with its entries.
+    /// Call this when the current archive segment is damaged or missing. The next step looks for
+    /// another segment with the same log entries.
     pub fn reject_segment(&mut self, why: &str) -> Result<(), WalkError> {
         let Some(Reading { name, .. }) = self.reading.take() else {
             return Ok(());
         };
         let fault = self.fault(&name, why);
-        // Half of an entry was replayed, and another replica's copy cannot complete it. Replicas
-        // shift expiry times, so two copies of an entry may differ.
+        // Fail if part of a log entry was already replayed, because a segment from another replica
+        // cannot complete the entry. Replicas shift expiry times, so two copies of an entry may
+        // differ.
         if self.admitted > 0 {
             return Err(fault);
         }

@@ -1,4 +1,5 @@
-//! The tasks that list the restorable times of a ring, and find the backup and the chains for one time.
+//! Lists the periods to which a ring can be restored (its *windows*). Also finds the base backup
+//! and the archived log segments for one restore time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,8 +14,9 @@ use crate::bucket::{
 use crate::layout::Place;
 use crate::manifest::{Manifest, Snapshot};
 
-/// How far a chain or a backup may be ahead of the newest window in a healthy archive. It is a
-/// little more than the longest interval between two writes of a head.
+/// In a healthy archive, no backup and no token's log is further than this ahead of the newest
+/// restorable time. It is a little more than the longest interval at which a node records its
+/// upload progress in the bucket.
 const ARCHIVE_LAG_THRESHOLD: SignedDuration = SignedDuration::from_mins(6);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,7 +24,7 @@ pub struct WindowsOrder {
     pub ring: Place,
     /// The directories of backups that are known to be damaged.
     pub damaged: BTreeSet<String>,
-    /// A counter. Changing it makes the task run again.
+    /// A counter that the caller changes to make the task run again.
     pub round: i64,
 }
 
@@ -35,26 +37,28 @@ pub struct Window {
     pub base: Base,
 }
 
-/// A search for the base backup and the chains of one moment. It chooses among rings like
-/// [`BackupSearch`](crate::task::BackupSearch), which explains the common fields.
+/// A search for the base backup and the archived log that restore one point in time. If several
+/// rings had the same name, it chooses among them like [`BackupSearch`](crate::task::BackupSearch),
+/// which also explains the common fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TimeSearch {
     pub prefix: String,
     pub under: String,
     pub own_uid: String,
     pub damaged: BTreeSet<String>,
-    /// `None` asks for the last archived moment.
+    /// The time to restore; `None` for the last archived moment.
     pub time: Option<Timestamp>,
 }
 
-/// What a replay up to `time` needs.
+/// The base backup and the archived log that are needed to restore the data as of `time`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Moment {
     pub time: Timestamp,
-    /// The directory and the manifest of the base.
+    /// The directory and the manifest of the base backup.
     pub directory: String,
     pub manifest: Manifest,
-    /// The key of the head for each snapshot, by the snapshot's token.
+    /// For each snapshot's token, the object key of the *head* that describes the chain of log
+    /// segments to replay.
     pub heads: BTreeMap<Token, String>,
 }
 
@@ -170,8 +174,9 @@ impl Survey {
         })
     }
 
-    /// Whether the ring kept running after the base's window ended, either with a new chain or
-    /// without a working archive.
+    /// Whether the ring kept running after the last time that can be restored from this base
+    /// backup. The ring may have begun a new chain of archive segments, or its archiving may have
+    /// stopped working.
     fn goes_on_after(&self, base: &Base) -> bool {
         let is_far = |time: Timestamp| time.duration_since(base.until) > ARCHIVE_LAG_THRESHOLD;
         if matches!(&self.newest, Some(it) if is_far(it.id.started())) {
@@ -182,7 +187,9 @@ impl Survey {
             let (Some(own), Some(head)) = (base.chains.get(&chain.group), facts.head) else {
                 return false;
             };
-            // A restore changes the data without a write, and begins another history.
+            // Also count a newer chain without segments as new writes, if it belongs to another log
+            // (another `history`). A restore begins such a log, and changes the data without any
+            // write.
             let mut positions = snapshots.iter().filter_map(|it| it.log);
             let is_same_log = positions.any(|it| it.cursor.history == head.first.history);
             let has_new_writes = chain.name > *own && (head.sealed != head.first || !is_same_log);

@@ -11,7 +11,7 @@ pub(crate) fn at(second: i64) -> Timestamp {
     Timestamp::from_second(second).expect("in range")
 }
 
-/// A manifest of a ring with these tokens, begun at 2026-11-20T00:00:00Z.
+/// A backup manifest for a ring with these tokens. The backup began at 2026-11-20T00:00:00Z.
 pub(crate) fn manifest(tokens: &[u32]) -> Manifest {
     let begin = 1_795_132_800;
     Manifest {
@@ -82,7 +82,7 @@ fn snapshot(token: u32, begin: i64) -> Snapshot {
     }
 }
 
-/// The recorded manifest of a Kvrocks ring.
+/// A backup manifest that was recorded from a real Kvrocks ring.
 pub(crate) fn of_kvrocks() -> Manifest {
     Manifest::read(KVROCKS).expect("a manifest")
 }

@@ -1,4 +1,4 @@
-//! Checks that the fields of a manifest are consistent.
+//! Checks that the fields of a backup manifest do not contradict each other.
 
 use std::collections::BTreeSet;
 

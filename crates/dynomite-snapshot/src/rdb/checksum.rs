@@ -1,4 +1,5 @@
-//! The checksum at the end of an RDB: it may be absent, but not wrong.
+//! Computes and checks the checksum at the end of an RDB file. A file without a checksum is
+//! accepted.
 
 use crc_fast::{CrcAlgorithm, Digest};
 use serde::{Deserialize, Serialize};

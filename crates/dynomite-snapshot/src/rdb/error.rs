@@ -1,4 +1,4 @@
-//! Errors in an RDB.
+//! Defines the errors that reading a corrupt or unsupported RDB file yields.
 
 use dynomite_protocol::rdb::lzf::LzfError;
 use dynomite_protocol::rdb::packed::UnknownEncoding;
@@ -29,7 +29,7 @@ pub enum RdbFault {
     Checksum { stored: u64, computed: u64 },
     #[error("{0} is no type or opcode that is known here")]
     Opcode(u8),
-    /// An expiry time, idle time or access frequency that no key follows.
+    /// The file has an expiry time, idle time or access frequency, but no key follows it.
     #[error("an expiry without a key")]
     NoKey,
     #[error("a length cannot begin with byte {0}")]

@@ -1,4 +1,4 @@
-//! The events that a reader reports.
+//! Defines the events that the streaming RDB reader reports as it parses a file.
 
 use super::{Checksum, ValueType, Version};
 
@@ -9,15 +9,15 @@ pub enum RecordKind {
     Function,
     /// A module's data outside of keys.
     ModuleAux,
-    /// The database of the keys that follow.
+    /// The number of the database to which the following keys belong.
     Select,
-    /// How many keys follow, as a hint.
+    /// A hint of how many keys follow.
     Resize,
     /// The size of a cluster slot, or slots that Valkey is importing.
     Slot,
     /// A key with its expiry and value.
     Entry,
-    /// The end, and the checksum.
+    /// The end marker of the file, followed by the checksum.
     End,
 }
 
@@ -25,27 +25,27 @@ pub enum RecordKind {
 pub struct RdbKey {
     pub database: u32,
     pub kind: ValueType,
-    /// How the value is written: the type byte.
+    /// The RDB type byte, which says how the value is encoded.
     pub encoding: u8,
     /// The name, decompressed.
     pub name: Vec<u8>,
     /// Whether `name` is complete, and not truncated at [`MAX_KEY`](crate::limits::MAX_KEY).
     pub whole: bool,
-    /// When it expires, in milliseconds since 1970.
+    /// When the key expires, in milliseconds since 1970.
     pub expiry: Option<i64>,
-    /// Offset of its first byte, including an expiry.
+    /// The offset in the file at which the key's record begins, including any expiry time.
     pub begin: u64,
-    /// Offset of the value.
+    /// The offset in the file at which the value begins.
     pub value: u64,
 }
 
-/// The item that the reader has just completed.
+/// An element of the RDB file that the reader has just finished parsing.
 #[derive(Debug, PartialEq, Eq)]
 pub enum RdbEvent<'a> {
     Header(Version),
-    /// The first byte of a record was read.
+    /// The first byte of an RDB record was read, which gives the record's kind.
     Began(RecordKind),
-    /// An auxiliary field ended.
+    /// An auxiliary field, which holds metadata about the file, was read completely.
     Aux {
         /// The name, truncated at its size limit.
         name: &'a [u8],

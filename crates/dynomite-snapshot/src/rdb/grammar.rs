@@ -1,4 +1,5 @@
-//! The RDB format as data: the items of each record and each type of value.
+//! Describes the RDB format in tables that the reader interprets. They list the items that make up
+//! each kind of record and each type of value.
 
 use serde::{Deserialize, Serialize};
 
@@ -22,20 +23,20 @@ pub enum ValueType {
     Array,
 }
 
-/// One item of the format.
+/// One syntactic element of the RDB format.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Item {
     /// A string, and what to do with it.
     Text(Use),
     /// A length or number that is skipped.
     Length,
-    /// A number that the current record needs.
+    /// A number whose value the reader keeps, such as a database number.
     Number,
     /// Bytes of a fixed length.
     Bytes(usize),
     /// The time at which the key expires, in 8 bytes (milliseconds) or 4 bytes (seconds).
     Expiry(usize),
-    /// A score as text.
+    /// The score of a sorted set's member, written as text.
     Score,
     /// A count, followed by that many repetitions of the items.
     Many(&'static [Item]),
@@ -43,15 +44,15 @@ pub(super) enum Item {
     ManyAfter(&'static [Item], &'static [Item]),
     /// A tag, which is an index into the alternatives, followed by the items of that alternative.
     OneOf(&'static [&'static [Item]]),
-    /// A node of a list: one large element, or a listpack.
+    /// A quicklist node of a list, which is either one large element or a listpack.
     Node,
     /// A number that identifies a module's type.
     ModuleId,
-    /// Parts of a module's value up to its end mark.
+    /// The fields of a Redis module's value, up to their end marker.
     Module,
 }
 
-/// The purpose of a string.
+/// What a string in an RDB file is, which decides how the reader treats it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Use {
     Skip,
@@ -59,12 +60,13 @@ pub(super) enum Use {
     Name,
     /// It is the name or value of an auxiliary field.
     Aux,
-    /// It is part of a module's data outside of keys. In the definition of a search index, it may
-    /// give the type of the indexed values.
+    /// It is part of the data that a Redis module stores outside of keys. The reader inspects it,
+    /// because in the definition of a search index it may give the type of the indexed values.
     Definition,
-    /// It is 16 bytes: the first id of a part of a stream.
+    /// It is the 16-byte ID of the first entry in one listpack of a Redis stream.
     StreamId,
-    /// It is a packed value; its number of elements must be a multiple of this.
+    /// It is a collection in a compact encoding, such as a listpack. Its number of elements must be
+    /// a multiple of the given number.
     Packed(PackedForm, u64),
 }
 
@@ -84,7 +86,8 @@ pub(super) const RESIZE: &[Item] = &[Number, Number];
 pub(super) const SLOT: &[Item] = &[Length, Length, Length];
 /// Valkey's slot import: the name of the job, and its ranges of slots.
 pub(super) const SLOT_IMPORT: &[Item] = &[SKIP, Many(&[Length, Length])];
-/// Metadata that modules attach to the next key. Each value follows the ID of its class.
+/// Metadata that Redis modules attach to the next key. Each value is preceded by the 4-byte ID of
+/// its metadata class.
 pub(super) const KEY_METADATA: &[Item] = &[Many(&[Bytes(4), Module])];
 pub(super) const EXPIRY_SECONDS: &[Item] = &[Expiry(4)];
 pub(super) const EXPIRY: &[Item] = &[Expiry(8)];
@@ -128,7 +131,7 @@ const STREAM_1: &[Item] = &[
     Many(&[SKIP, Length, Length, PENDING, CONSUMERS]),
 ];
 /// Stream format 2 adds the first ID, the greatest deleted ID, and the count of all entries ever
-/// added. Each group gains the count of entries that it has read.
+/// added. Each consumer group gains the count of entries that it has read.
 const STREAM_2: &[Item] = &[
     PARTS,
     Length,
@@ -155,11 +158,12 @@ const STREAM_3: &[Item] = &[
     Many(&[SKIP, Length, Length, Length, PENDING, ACTIVE_CONSUMERS]),
 ];
 
-/// Idempotent producers, each with its message IDs and the stream entries that those messages
-/// created.
+/// The idempotent producers of a Redis stream. Each has a list that maps its message IDs to the IDs
+/// of the stream entries that those messages created.
 const PRODUCERS: Item = Many(&[SKIP, Many(&[SKIP, Length, Length])]);
 
-/// Stream format 4 adds the producers, with two limits before them and two counters after them.
+/// Stream format 4 adds the idempotent producers, with two limits before them and two counters
+/// after them. `group` gives the items of a consumer group.
 const fn stream_with_producers(group: &'static [Item]) -> [Item; 15] {
     [
         PARTS,
@@ -182,7 +186,7 @@ const fn stream_with_producers(group: &'static [Item]) -> [Item; 15] {
 
 const STREAM_4: &[Item] =
     &stream_with_producers(&[SKIP, Length, Length, Length, PENDING, ACTIVE_CONSUMERS]);
-/// Stream format 5 adds to each group the entries that `XNACK` has released.
+/// Stream format 5 adds to each consumer group the entries that `XNACK` has released.
 const STREAM_5: &[Item] = &stream_with_producers(&[
     SKIP,
     Length,
@@ -193,14 +197,15 @@ const STREAM_5: &[Item] = &stream_with_producers(&[
     OWN_PENDING,
 ]);
 
-/// The optional insert position, then each element after its index: a string, an integer, a
-/// float or a short string.
+/// A sparse array of Redis 8.8. It has an optional insert position, and then the index and the
+/// value of each element. A value is a string, an integer, a float or a short string.
 const ARRAY: &[Item] = &[ManyAfter(
     &[OneOf(&[NOTHING, &[Length]])],
     &[Length, OneOf(&[&[SKIP], &[Bytes(8)], &[Bytes(8)], &[SKIP]])],
 )];
 
-/// The kind and the items of a value by its type byte; `None` for types that are not known.
+/// Looks up a value's type and its syntax by the RDB type byte `code`; `None` for an unknown type
+/// byte.
 pub(super) fn value(version: Version, code: u8) -> Option<(ValueType, &'static [Item])> {
     let valkey = matches!(version, Version::Valkey(_));
     let items: (ValueType, &'static [Item]) = match code {
@@ -224,10 +229,11 @@ pub(super) fn value(version: Version, code: u8) -> Option<(ValueType, &'static [
         19 => (ValueType::Stream, STREAM_2),
         20 => (ValueType::Set, &[LISTPACK]),
         21 => (ValueType::Stream, STREAM_3),
-        // Valkey: field, value, and the field's expiry or -1.
+        // In Valkey, each hash field is written as its name, its value, and its expiry time or -1.
         22 if valkey => (ValueType::Hash, &[Many(&[SKIP, SKIP, Bytes(8)])]),
-        // Redis: each field begins with its expiry time, relative to the smallest expiry time,
-        // which precedes the fields. Release candidates wrote absolute times instead.
+        // In Redis, each hash field begins with its expiry time. That time is relative to the
+        // smallest expiry time, which precedes the fields. Release candidates of Redis (types 22
+        // and 23) wrote absolute times instead.
         22 => (ValueType::Hash, &[Many(&[Length, SKIP, SKIP])]),
         23 if !valkey => (ValueType::Hash, &[LISTPACK_OF_THREES]),
         24 if !valkey => (ValueType::Hash, &[Bytes(8), Many(&[Length, SKIP, SKIP])]),

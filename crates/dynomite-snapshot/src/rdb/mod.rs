@@ -6,8 +6,8 @@
 //! ```
 //!
 //! [`Reader`] parses the format and reports where each record begins and ends. [`Verifier`] counts
-//! the keys and computes a digest. Neither buffers a value, and neither allocates memory based on a
-//! declared length.
+//! the keys and computes a digest. Neither buffers a value, and neither trusts a length in the file
+//! when it allocates memory.
 
 mod checksum;
 mod error;

@@ -16,16 +16,17 @@ use super::RdbFault;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PackedForm {
-    /// Since Redis 7.
+    /// The compact encoding of small collections since Redis 7.
     Listpack,
-    /// Before Redis 7.
+    /// The compact encoding of small collections before Redis 7.
     Ziplist,
     Intset,
-    /// Hashes before Redis 2.6. Only the end marker is checked.
+    /// The compact encoding of small hashes before Redis 2.6. Only its end marker is checked.
     Zipmap,
 }
 
-/// The count that a header holds when the real count is too large for it.
+/// The value in the header of a listpack or ziplist whose number of elements does not fit into 16
+/// bits.
 const UNCOUNTED: u64 = 0xffff;
 
 /// The end marker after the last element.
@@ -34,12 +35,12 @@ const END: u8 = 0xff;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum PackedState {
     Header,
-    /// The header of an element, up to its payload.
+    /// Reading the header of an element, up to its payload.
     Head,
     Payload {
         left: u64,
     },
-    /// The length that follows an element of a listpack.
+    /// Reading the length that follows each element of a listpack.
     Length,
     Ended,
 }
@@ -48,9 +49,10 @@ enum PackedState {
 #[derive(Debug, Clone)]
 pub(super) struct Packed {
     form: PackedForm,
-    /// The number of elements must be a multiple of this.
+    /// The number of elements must be a multiple of this, such as 2 for the fields and values of a
+    /// hash.
     multiple: u64,
-    /// Length of the whole string.
+    /// The length of the string that holds the packed value, in bytes.
     size: u64,
     at: u64,
     state: PackedState,
@@ -58,7 +60,8 @@ pub(super) struct Packed {
     filled: usize,
     count: u64,
     announced: u64,
-    /// Start and length of the current element, or of the last element.
+    /// The offset and the length of the current element, or of the previous element if none has
+    /// begun.
     begin: u64,
     length: u64,
     tail: u64,
@@ -187,7 +190,8 @@ impl Packed {
         Ok(())
     }
 
-    /// Lengths of the current element's head and payload, once its head is complete.
+    /// Parses the header of a ziplist element. Returns the lengths of that header and of the
+    /// payload, or `None` while the header is incomplete.
     fn ziplist_head(&mut self) -> Result<Option<(u64, u64)>, RdbFault> {
         let before = if self.held[0] < 254 { 1 } else { 5 };
         if self.filled <= before {
@@ -264,7 +268,7 @@ mod tests {
         whole
     }
 
-    /// "ab", 5, and a string of 200 bytes.
+    /// A listpack with three elements: "ab", 5, and a string of 200 bytes.
     fn listpack() -> Vec<u8> {
         let mut bytes = vec![0; 6];
         bytes.extend([0x82, b'a', b'b', 3]);
@@ -278,7 +282,7 @@ mod tests {
         bytes
     }
 
-    /// "ab", the integer 3, "c".
+    /// A ziplist with three elements: "ab", the integer 3, and "c".
     fn ziplist() -> Vec<u8> {
         let mut bytes = vec![0; 10];
         bytes.extend([0, 2, b'a', b'b']);

@@ -8,8 +8,8 @@
 //!                     └── EOF ──▶ Checksum ──▶ Ended
 //! ```
 //!
-//! The grammar defines the items of a record. A stack of a few frames remembers the position in the
-//! grammar when a chunk of input ends.
+//! The `grammar` module lists the items of each record. The reader keeps its position in that
+//! grammar on a small stack, so that a chunk of input may end anywhere.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,8 @@ use super::{Checksum, RdbError, RdbFault, ValueType, Version, crc64};
 use crate::limits::MAX_AUX_FIELDS;
 use dynomite_protocol::store::DataType;
 
-/// The size of the scratch buffer. It fits the longest primitive, which is the text of a score.
+/// The size of the scratch buffer. It fits the longest item that is read in one piece, which is a
+/// sorted set's score as text.
 const SCRATCH: usize = 256;
 
 /// Parses one RDB. After an error it must not be used any more.
@@ -39,7 +40,7 @@ pub struct Reader {
     prefixed: bool,
     database: u32,
     key: RdbKey,
-    /// Name and value of an auxiliary field.
+    /// The name and the value of the auxiliary RDB field that is being read.
     fields: [Vec<u8>; 2],
     numbers: [u64; 2],
     module_ids: BTreeSet<u64>,
@@ -48,7 +49,7 @@ pub struct Reader {
     parts: usize,
 }
 
-/// The part that the reader expects next.
+/// The part of the RDB file that the reader expects next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ReaderState {
     Header,
@@ -58,7 +59,7 @@ enum ReaderState {
     Ended,
 }
 
-/// A part of the grammar that is being read.
+/// An entry of the reader's stack: a sequence of grammar items, and the reader's position in it.
 #[derive(Debug, Clone, Copy)]
 struct Frame {
     items: &'static [Item],
@@ -76,17 +77,19 @@ enum Signal {
     Finished(Checksum),
 }
 
-/// Progress through the length prefix of a string.
+/// How much of a string's length prefix has been read.
 #[derive(Debug, Clone, Copy)]
 enum Prelude {
-    /// Nothing read yet: a length or a special form follows.
+    /// Nothing has been read yet. Next comes a length, or the marker of a special encoding (integer
+    /// or LZF).
     Form,
     Compressed,
     /// The compressed length was read, and the uncompressed length follows.
     Length(u64),
 }
 
-/// A length, or one of the special forms of a string.
+/// The start of an RDB string: either its length, or the marker of a special encoding (integer or
+/// LZF).
 enum Length {
     Of(u64),
     Special(u8),
@@ -139,7 +142,8 @@ impl Reader {
         self.version
     }
 
-    /// The names of the module types that a store needs in order to load what was read so far.
+    /// The names of the Redis module data types in the input so far. A store needs their modules to
+    /// load the file.
     pub fn module_types(&self) -> BTreeSet<String> {
         let ids = self.module_ids.iter().copied();
         let mut names: BTreeSet<_> = ids.map(DataType::name_in).collect();
@@ -159,8 +163,9 @@ impl Reader {
         Ok((taken, signal.map(|signal| self.event(&signal))))
     }
 
-    /// Reads all of `input` and reports every event. The checksum is updated in few large pieces:
-    /// small values would otherwise cost a call for each part.
+    /// Reads all of `input`, and passes every event to `tell`. It is faster than
+    /// [`read`](Self::read) for small values, because it updates the checksum once for the whole
+    /// input and not for each event.
     pub fn read_all(
         &mut self,
         input: &[u8],
@@ -172,7 +177,8 @@ impl Reader {
             let (taken, signal) = self.step(rest)?;
             rest = &rest[taken..];
             if self.is_past_end() && !undigested.is_empty() {
-                // The end opcode was just read, so only the checksum can follow.
+                // The end opcode was just read. Add the bytes up to here to the checksum, and no
+                // later bytes, because those are the stored checksum itself.
                 self.digest
                     .update(&undigested[..undigested.len() - rest.len()]);
                 undigested = &[];
@@ -301,7 +307,8 @@ impl Reader {
         Ok(Some(Signal::Finished(checksum)))
     }
 
-    /// Begins the record of an opcode or type.
+    /// Begins to read the record that starts with the byte `code`, which is an opcode or a value
+    /// type.
     fn opcode(&mut self, code: u8) -> Result<(), RdbFault> {
         let version = self.version.unwrap_or(Version::Redis(1));
         let prefix = match code {
@@ -313,7 +320,8 @@ impl Reader {
             _ => None,
         };
         if !self.prefixed {
-            // A key begins with its expiry, if it has one.
+            // Note the offset of the record's first byte, because a key's expiry time precedes the
+            // key and counts as part of it.
             self.key.begin = self.at;
             self.key.expiry = None;
         }
@@ -364,7 +372,7 @@ impl Reader {
         }
     }
 
-    /// The item to read next; `None` at the end of the record.
+    /// The grammar item to read next; `None` at the end of the RDB record.
     fn top(&mut self) -> Option<Item> {
         loop {
             let frame = self.frames.last_mut()?;
@@ -379,7 +387,7 @@ impl Reader {
         }
     }
 
-    /// Advances past the current item.
+    /// Advances past the current grammar item.
     fn done(&mut self) {
         self.filled = 0;
         if let Some(frame) = self.frames.last_mut() {
@@ -392,7 +400,7 @@ impl Reader {
         self.state = state;
     }
 
-    /// Reads an item; `false` if it needs more input.
+    /// Reads one grammar item. Returns `false` if it needs more input.
     fn item(&mut self, item: Item, input: &mut &[u8]) -> Result<bool, RdbFault> {
         match item {
             Item::Text(purpose) => return self.text(purpose, input),
@@ -431,9 +439,11 @@ impl Reader {
         Ok(true)
     }
 
-    /// Continues an item after the number with which it begins.
+    /// Handles the `number` that was read at the start of a grammar item, such as a count or a tag.
+    /// Pushes the items that must follow onto the stack.
     fn counted(&mut self, item: Item, number: u64) -> Result<(), RdbFault> {
-        // The parts of a module's value continue until their end marker.
+        // Stay on a Redis module's value until its end marker 0, because the value has any number
+        // of fields.
         let goes_on = matches!(item, Item::Module) && number != 0;
         if !goes_on {
             self.done();
@@ -485,8 +495,8 @@ impl Reader {
         Ok(())
     }
 
-    /// Reads a score as text. Its first byte is the text's length, or stands for NaN or an
-    /// infinity.
+    /// Reads a sorted set's score in text form. The first byte is the text's length, or stands for
+    /// NaN or an infinity.
     fn score(&mut self, input: &mut &[u8]) -> Result<bool, RdbFault> {
         if !self.gather(input, 1) {
             return Ok(false);
@@ -598,7 +608,7 @@ impl Reader {
         }
     }
 
-    /// Reads a length at a position where no special string encoding is allowed.
+    /// Reads a number in RDB's length encoding. Fails on the marker of a special string encoding.
     fn number(&mut self, input: &mut &[u8]) -> Result<Option<u64>, RdbFault> {
         match self.peek_length(input)? {
             None => Ok(None),
@@ -610,8 +620,8 @@ impl Reader {
         }
     }
 
-    /// Reads a length, and leaves it in the scratch buffer, because the bytes of a special encoding
-    /// follow it there.
+    /// Reads a length or the marker of a special string encoding, without clearing the scratch
+    /// buffer. The caller may still append the bytes of an encoded integer after the marker.
     fn peek_length(&mut self, input: &mut &[u8]) -> Result<Option<Length>, RdbFault> {
         if !self.gather(input, 1) {
             return Ok(None);

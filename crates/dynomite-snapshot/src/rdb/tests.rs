@@ -13,7 +13,7 @@ const REDIS_8_6: &[u8] = include_bytes!("../../fixtures/redis-8.6.rdb");
 const REDIS_8_8: &[u8] = include_bytes!("../../fixtures/redis-8.8.rdb");
 const REAL: [&[u8]; 6] = [REDIS_6, REDIS_7, REDIS_8, VALKEY_9, REDIS_8_6, REDIS_8_8];
 
-/// A second after the last expiry in the fixtures.
+/// A time one second after the last expiry time in the sample RDB files.
 fn late() -> Timestamp {
     Timestamp::from_second(4_102_444_802).expect("in range")
 }
@@ -46,7 +46,7 @@ fn read(reader: &mut Reader, bytes: &[u8]) -> Result<(), RdbError> {
     Ok(())
 }
 
-/// All keys of a file, in order, with where they begin and end.
+/// All keys of an RDB file, in order, each with the offset at which it ends.
 fn keys(bytes: &[u8]) -> Vec<(RdbKey, u64)> {
     let mut reader = Reader::new();
     let mut rest = bytes;
@@ -145,8 +145,8 @@ fn keys_come_with_name_expiry_and_place() {
 fn every_split_gives_the_same() {
     for bytes in REAL {
         let whole = verify(bytes).expect("a real file");
-        // Chunks of one byte test every split point at once. Larger chunks also test longer runs
-        // between the splits.
+        // Try many chunk sizes. Chunks of one byte split the file at every position, and larger
+        // chunks also test the code that consumes several bytes at once.
         for piece in 1..40 {
             let found = verify_pieces(bytes.chunks(piece));
             assert_eq!(found.as_ref(), Ok(&whole), "{piece}");
@@ -161,7 +161,8 @@ fn every_split_gives_the_same() {
 #[test]
 fn every_truncation_and_every_changed_byte_is_refused() {
     for bytes in REAL {
-        // A single reader, fed byte by byte, passes through every possible truncation.
+        // Feed one reader byte by byte, and try to finish before each byte. That tests every
+        // possible truncation.
         let mut reader = Reader::new();
         for at in 0..bytes.len() {
             let fault = reader.finish().expect_err("no end").fault;
@@ -244,7 +245,8 @@ fn expiry_belongs_to_a_key() {
     assert_eq!((keys[0].0.begin, keys[0].1), (9, 9 + entry.len() as u64));
 }
 
-/// Values that the fixtures do not have. Each record is a type byte, the key `k`, and the value.
+/// Tests value encodings that the sample RDB files do not have. Each record is a type byte, the key
+/// `k`, and the value.
 #[test]
 fn old_and_rare_encodings_are_read() {
     for (records, kind) in [
@@ -284,8 +286,8 @@ fn structure_is_checked_where_no_checksum_is() {
 
 #[test]
 fn declared_lengths_take_no_memory() {
-    // A string, a list and a key that declare a length of 2^60. The bytes that are present are
-    // consumed, and then the file counts as truncated.
+    // A string, a list and a key each declare a length of 2^60. The reader must not allocate that
+    // much. It must consume the bytes that are present, and then report a truncated file.
     for records in [
         b"\x00\x01k\x81\x10\x00\x00\x00\x00\x00\x00\x00abc".as_slice(),
         b"\x01\x01k\x81\x10\x00\x00\x00\x00\x00\x00\x00\x01a",
@@ -335,8 +337,8 @@ proptest! {
             let at = at.index(end);
             bytes[at] = value;
         }
-        // If two faults are close together, the chunk size decides which is found first. So the
-        // errors are not compared.
+        // Compare only success and failure, not the errors. If two faults are close together, the
+        // chunk size decides which is found first.
         let whole = verify(&bytes).map_err(|_| ());
         let pieces = verify_pieces(bytes.chunks(piece)).map_err(|_| ());
         prop_assert_eq!(whole, pieces);

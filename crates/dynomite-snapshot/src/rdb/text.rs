@@ -1,4 +1,5 @@
-//! Reads one string as it streams: plain, compressed or encoded as an integer.
+//! Reads one string of an RDB file as it streams. The string may be plain, compressed or encoded as
+//! an integer.
 
 use dynomite_protocol::rdb::lzf::{Lzf, PIECE};
 
@@ -7,11 +8,13 @@ use super::grammar::Use;
 use super::packed::Packed;
 use crate::limits::{MAX_AUX, MAX_KEY};
 
-/// Where the bytes of a string go.
+/// What happens to the bytes of an RDB string: they are discarded, kept in memory, or validated as
+/// a packed value such as a listpack.
 #[derive(Debug)]
 enum Sink {
     Nowhere,
-    /// Into memory, up to a limit.
+    /// The bytes are kept in memory, up to `limit`. `whole` stays true as long as none were
+    /// dropped.
     Kept {
         limit: usize,
         whole: bool,
@@ -33,7 +36,7 @@ pub(super) struct Text {
 }
 
 impl Text {
-    /// An uncompressed string.
+    /// Starts to read an uncompressed string of `length` bytes.
     pub(super) fn plain(length: u64, purpose: Use) -> Result<Self, RdbFault> {
         Ok(Self {
             source: TextSource::Plain { left: length },
@@ -41,7 +44,7 @@ impl Text {
         })
     }
 
-    /// A string of `compressed` bytes that unpack to `length`.
+    /// Starts to read a string of `compressed` bytes, which decompress to `length` bytes.
     pub(super) fn compressed(compressed: u64, length: u64, purpose: Use) -> Result<Self, RdbFault> {
         let sink = Sink::new(purpose, length)?;
         let lzf = Lzf::new(length, !matches!(sink, Sink::Nowhere));
@@ -54,8 +57,8 @@ impl Text {
         })
     }
 
-    /// Consumes the string's bytes from `input`; kept bytes go to `kept`. Returns whether the
-    /// string is complete.
+    /// Consumes the string's bytes from `input`. If the string is needed in memory, appends them to
+    /// `kept`. Returns whether the string is complete.
     pub(super) fn push(&mut self, input: &mut &[u8], kept: &mut Vec<u8>) -> Result<bool, RdbFault> {
         match &mut self.source {
             TextSource::Plain { left } => {
@@ -73,7 +76,7 @@ impl Text {
         }
     }
 
-    /// After the last byte: whether the kept bytes are the whole string.
+    /// Validates the end of the string. Returns whether all its bytes were kept in memory.
     pub(super) fn finish(self) -> Result<bool, RdbFault> {
         if let TextSource::Compressed { lzf, .. } = &self.source {
             lzf.finish()?;

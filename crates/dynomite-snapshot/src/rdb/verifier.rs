@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 use super::{Checksum, RdbError, RdbEvent, RdbFault, RdbKey, Reader, ValueType, Version};
 use crate::limits::{MAX_AUX_FIELDS, MAX_DATABASES};
 
-/// The contents of a verified RDB.
+/// What verifying an RDB file has found out about it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Summary {
     pub version: Version,
@@ -21,10 +21,10 @@ pub struct Summary {
     pub aux: BTreeMap<String, String>,
     /// The number of function libraries.
     pub functions: u64,
-    /// The module types in the file, which a store can load only with their modules; at most
-    /// [`MAX_AUX_FIELDS`].
+    /// The names of the Redis module data types in the file, at most [`MAX_AUX_FIELDS`]. A store
+    /// can load the file only if it has these modules.
     pub module_types: BTreeSet<String>,
-    /// Keys by database.
+    /// Key counts by database.
     pub databases: BTreeMap<u32, Counts>,
 }
 
@@ -32,16 +32,18 @@ pub struct Summary {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Counts {
-    /// All keys, by type.
+    /// The number of keys of each type.
     pub keys: BTreeMap<ValueType, u64>,
     pub expiring: u64,
-    /// Keys that had expired: a store drops them when it loads the file.
+    /// The number of keys that had already expired when they were counted. A store drops them when
+    /// it loads the file.
     pub expired: u64,
 }
 
 impl Counts {
     pub fn total(&self) -> u64 {
-        // Counts also come from manifests, which are untrusted input, so the sum saturates.
+        // Use a saturating sum, because counts also come from backup manifests, which are untrusted
+        // input.
         let keys = self.keys.values();
         keys.fold(0, |sum, count| sum.saturating_add(*count))
     }
@@ -52,12 +54,12 @@ impl Counts {
         all
     }
 
-    /// The keys in database `first` and above.
+    /// The number of keys in database `first` and above.
     pub fn from_database(databases: &BTreeMap<u32, Self>, first: u32) -> u64 {
         Self::sum(databases.range(first..).map(|(_, counts)| counts)).total()
     }
 
-    /// Counts a key, as of `now`.
+    /// Counts a key. It also counts as expired if its expiry time is not after `now`.
     pub fn add(&mut self, key: &RdbKey, now: Timestamp) {
         *self.keys.entry(key.kind).or_default() += 1;
         if let Some(expiry) = key.expiry {
@@ -77,7 +79,7 @@ impl Counts {
 }
 
 impl Summary {
-    /// Keys of all databases.
+    /// The key counts of all databases, summed.
     pub fn counts(&self) -> Counts {
         Counts::sum(self.databases.values())
     }
@@ -160,10 +162,10 @@ impl Verifier {
         self.reader.read_all(bytes, |event| found.take(&event))
     }
 
-    /// After the last byte: the summary, if the RDB was complete.
+    /// Call this after the last byte. Returns the summary, or fails if the RDB is incomplete.
     pub fn finish(mut self) -> Result<Summary, RdbError> {
-        // In formats without a checksum, the end is reported only by one more call, which needs no
-        // input.
+        // Call the reader once more without input, because only then does it report the end of an
+        // RDB version that has no checksum.
         self.update(&[])?;
         self.reader.finish()?;
         let (Some(version), Some(checksum)) = (self.reader.version(), self.found.checksum) else {

@@ -1,4 +1,5 @@
-//! Deletes the log segments that precede all base backups which the retention period needs.
+//! Deletes the segments of the archived log that no restore within the retention period needs. They
+//! are older than all base backups that are kept for that period.
 
 use dynomite_protocol::order::LogIndex;
 use jiff::{SignedDuration, Timestamp};
@@ -8,11 +9,14 @@ use crate::bucket::{TaskBucket, TaskError, page};
 use crate::log::survey::Survey;
 use crate::log::{Base, Chain, LogRetention, SegmentName, earlier};
 
-/// How much older than the start of its backup a snapshot's log position may be.
+/// How much log is kept before the start of a backup whose log position is unknown. A snapshot's
+/// last log entry may be older than the start of its backup.
 const POSITION_LAG_MARGIN: SignedDuration = SignedDuration::from_mins(15);
 
 impl LogRetention {
-    /// Deletes the segments and heads that are older than the period, and that no needed base uses.
+    /// Deletes the archived log that is older than the retention period, unless a needed base
+    /// backup uses it. The log consists of *chains* of segments, each with a *head* object that
+    /// records its extent.
     pub(super) async fn trim(
         &self,
         bucket: &mut impl TaskBucket,
@@ -21,8 +25,9 @@ impl LogRetention {
         report: &mut RetentionReport,
     ) -> Result<(), TaskError> {
         let needed = self.needed(survey, order.now);
-        // Keep the log since the start of these backups. Their log positions are unknown, or the
-        // chains have not reached them yet.
+        // Keep the log since the start of running backups, of backups being replayed, and of the
+        // newest backup. Their log positions are unknown, or the archive has not reached those
+        // positions yet.
         let unplaced = order.running.union(&self.replayed).chain(&survey.newest);
         let limit = unplaced
             .filter(|directory| needed.iter().all(|it| it.directory != **directory))
@@ -41,8 +46,8 @@ impl LogRetention {
                 }
                 None => true,
             };
-            // The newest head is kept, because uploaders continue its chain, or derive the next
-            // chain's name from it.
+            // Delete the head object of an empty chain only if a newer chain exists. Uploading
+            // nodes need the newest head, to continue its chain or to derive the next chain's name.
             let has_successor = chains.peek().is_some_and(|(it, _)| it.group == chain.group);
             if is_empty
                 && has_successor
@@ -56,7 +61,8 @@ impl LogRetention {
     }
 }
 
-/// The lowest position in the chain among the snapshots of these bases.
+/// The earliest log entry in this chain of segments at which a snapshot of these base backups was
+/// taken.
 fn first_position(survey: &Survey, bases: &[&Base], chain: &Chain) -> Option<LogIndex> {
     bases
         .iter()
@@ -67,7 +73,8 @@ fn first_position(survey: &Survey, bases: &[&Base], chain: &Chain) -> Option<Log
         .min()
 }
 
-/// Deletes a chain's oldest segments, and returns whether no segment is left.
+/// Deletes the oldest segments of a chain while `is_needless` holds for them. Returns whether no
+/// segment is left.
 async fn delete_while(
     bucket: &mut impl TaskBucket,
     chain: &Chain,
@@ -89,7 +96,8 @@ async fn delete_while(
             .map(|it| chain.segment_key(it))
             .collect();
         expire(bucket, order, &keys, report).await?;
-        // The segments after a locked segment are younger, so they are locked too.
+        // Stop at a segment that the bucket has locked against deletion. The later segments are
+        // younger, so they are locked too.
         let some_stay =
             keys.len() < names.len() || keys.iter().any(|it| report.locked.contains(it));
         if some_stay || !more {

@@ -1,8 +1,8 @@
-//! Which leftovers of failed uploads are deleted, and how far back the search for them goes.
+//! Finds *orphaned objects*, the leftovers of failed backup uploads, so that they can be deleted.
 //!
-//! The decision rests on manifests, never on the order or completeness of a listing. An object is
-//! orphaned only after its manifest was requested by key, and is missing or does not list the
-//! object.
+//! The decision never relies on the order or completeness of a bucket listing. An object counts as
+//! orphaned only after its backup's manifest was requested directly, and turned out to be missing
+//! or not to list the object.
 
 use std::collections::BTreeSet;
 
@@ -17,11 +17,12 @@ use crate::manifest::Manifest;
 /// do not know about.
 pub(super) const ORPHAN_GRACE_PERIOD: SignedDuration = SignedDuration::from_hours(24);
 
-/// How far back the search for orphans goes without a retention policy. Backups then accumulate, so
-/// a full listing would grow for ever.
+/// How far back the search for orphaned objects goes if the ring has no retention policy. Backups
+/// then accumulate, so a full listing would grow for ever.
 const ORPHAN_WINDOW: SignedDuration = SignedDuration::from_hours(30 * 24);
 
-/// A key that sorts before all backups that began within [`ORPHAN_WINDOW`].
+/// An object key that sorts just before the backups that began within [`ORPHAN_WINDOW`]. The
+/// listing starts there.
 pub(super) fn window_start(order: &RetentionOrder) -> Option<String> {
     let began = order.now.checked_sub(ORPHAN_WINDOW).ok()?;
     let directory = Directory {
@@ -48,7 +49,8 @@ impl Catalog {
                 | BackupState::Unread
                 | BackupState::Unknown(_) => continue,
             };
-            // A recent object may belong to an upload that we do not know about.
+            // Delete nothing from a directory with a recent unexpected object, because an upload
+            // that we do not know about may be running there.
             let objects = || entry.objects.iter().filter(|(key, _)| !ours.contains(*key));
             if objects().all(|(_, (_, modified))| old(modified)) {
                 orphans.extend(objects().map(|(key, _)| key.clone()));

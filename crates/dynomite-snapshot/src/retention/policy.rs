@@ -1,4 +1,4 @@
-//! Retention: decides which backups may be deleted.
+//! Decides which backups have expired under the retention policy, and may be deleted.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -8,7 +8,8 @@ use crate::layout::Directory;
 use crate::log::LogRetention;
 use crate::manifest::Manifest;
 
-/// A backup is kept while any rule wants it. Without rules it is kept forever.
+/// The rules for how long backups are kept. A backup is kept while at least one rule keeps it.
+/// Without rules, it is kept for ever.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Policy {
     /// Keep this many of the newest backups.
@@ -21,16 +22,18 @@ pub struct Policy {
 pub enum RetentionDecision {
     /// Delete these backups, oldest first.
     Delete(Vec<Directory>),
-    /// Delete nothing while the newest backup is not good: an older backup may be the last good
-    /// one.
+    /// Delete nothing, because the newest backup is not known to be restorable. An older backup may
+    /// be the last good one.
     Wait { newest: Directory, why: String },
 }
 
 impl Catalog {
-    /// Decides which backups of a ring may be deleted. Whatever the rules say, it keeps the newest
-    /// good backup, the newest backup with keys, and backups in use. Backups that are not good are
-    /// kept for an administrator to examine. Backups that were derived from the archived log, or
-    /// taken only as bases for it, do not count towards `policy.count`.
+    /// Decides which backups of a ring may be deleted.
+    ///
+    /// Whatever the policy says, it keeps the newest good (restorable) backup, the newest backup
+    /// with keys, and backups in use. It also keeps bad backups, for an administrator to examine.
+    /// Two kinds do not count towards `policy.count`: backups that were rebuilt from the archived
+    /// log, and base backups that were taken only for point-in-time recovery.
     pub fn retention(
         &self,
         uid: &str,
@@ -44,7 +47,8 @@ impl Catalog {
             self.of(uid)
                 .filter(|entry| !is_ahead(entry.directory.id.started(), now))
         };
-        // A running backup is no reason to wait: it ends as good or bad.
+        // Judge by the newest backup that has ended. A running backup does not block deletions,
+        // because it is not yet good or bad.
         let has_ended =
             |entry: &&CatalogEntry| entry.state != BackupState::Running && !entry.is_derived;
         let newest = [self.of(uid).find(has_ended), dated().find(has_ended)];
@@ -74,9 +78,9 @@ impl Catalog {
             if free && is_expired {
                 expired.push(entry.directory.clone());
             }
-            // With many backups, only the newest and oldest manifests are read. The unread backups
-            // must count too. Otherwise a `count` above the number of manifests read would keep
-            // everything.
+            // Also count backups whose manifest was not read. With many backups, only the newest
+            // and the oldest manifests are read. If only those counted, a larger `policy.count`
+            // would keep everything.
             let counts = (good || entry.state == BackupState::Unread) && !entry.is_derived;
             has_newer |= counts;
             newer += usize::from(counts && !is_automatic);
@@ -103,7 +107,8 @@ impl CatalogEntry {
 }
 
 impl Policy {
-    /// Whether no rule keeps a backup, given that `newer` good backups are newer than it.
+    /// Whether the backup `entry` has expired under this policy. `newer` is the number of good
+    /// backups that are newer than it.
     fn expires(self, newer: usize, entry: &CatalogEntry, now: Timestamp) -> bool {
         let counted = self.count.map(|count| newer < count as usize);
         let young = self.age.map(|age| {

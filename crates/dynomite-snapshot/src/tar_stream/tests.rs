@@ -38,7 +38,7 @@ fn read(stream: &[u8], piece: usize) -> Result<Files, TarError> {
     reader.finish().map(|()| files)
 }
 
-/// A stream whose first header is changed, with a matching header checksum.
+/// Builds a tar stream, applies `change` to its first header, and corrects that header's checksum.
 fn with_header(change: impl FnOnce(&mut Header)) -> Vec<u8> {
     let mut stream = write(&files());
     let mut header = Header::from_byte_slice(&stream[..BLOCK]).clone();

@@ -1,4 +1,4 @@
-//! Which backup a restore uses when it asks for an id, a time, or the latest backup.
+//! Finds the backup for a restore that asks for an id, a time, or the latest backup.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ const CANDIDATES: usize = 200;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupSearch {
     pub prefix: String,
-    /// The path within the store's `prefix` that is listed.
+    /// The path to list. It lies within `prefix`, the backup store's prefix for all object keys.
     pub under: String,
     /// The UID of the ring that is restored. Its own backups are preferred.
     pub own_uid: String,
@@ -31,12 +31,12 @@ pub struct BackupSearch {
 /// How a restore selects its backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BackupChoice {
-    /// By id or by name. This backup is tried even if it is damaged or incomplete.
+    /// The backup with this id or name. It is tried even if it is damaged or incomplete.
     Id(String),
     /// The newest backup that had finished by this time.
     AsOf(Timestamp),
-    /// The newest backup with keys, because a ring that has lost its data keeps taking empty
-    /// backups.
+    /// The newest backup that has keys. Empty backups are a last resort, because a ring that has
+    /// lost its data keeps taking them.
     Latest,
 }
 

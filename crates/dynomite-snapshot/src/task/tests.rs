@@ -1,4 +1,4 @@
-//! Bucket tasks against a bucket in memory.
+//! Tests the tasks that find and delete backups, against a bucket in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::task::{Context, Poll, Waker};
@@ -16,15 +16,16 @@ const DATA: &str = "1-0.rdb";
 #[derive(Clone, Default)]
 pub(crate) struct MemoryBucket {
     pub(crate) objects: BTreeMap<String, String>,
-    /// Objects in a page of a listing; all when absent.
+    /// The number of objects on one page of a listing; unlimited if absent.
     pub(crate) page: Option<usize>,
     pub(crate) written_at: Option<Timestamp>,
     pub(crate) known: SegmentIndexes,
     pub(crate) listings: usize,
-    /// The keys in cold storage.
+    /// The keys of the objects that are in cold storage, and so cannot be read.
     pub(crate) cold: BTreeSet<String>,
     calls: usize,
-    /// The number of the call that gets no answer, and whether that call still takes effect.
+    /// Injects a lost answer. Holds the number of the request that gets no answer, and whether that
+    /// request still takes effect.
     cut: Option<(usize, bool)>,
 }
 
@@ -73,7 +74,8 @@ impl MemoryBucket {
                 text.map_or(BucketAnswer::Missing, |text| BucketAnswer::Text { text })
             }
             BucketAction::Delete { keys } => {
-                // Delete the keys one by one, as a bucket may do.
+                // Delete the objects one by one, as a real bucket may. Check each time that the
+                // backup's manifest was deleted first.
                 for key in keys {
                     self.objects.remove(&key);
                     let manifest = key.replace(DATA, "manifest.json");
@@ -88,8 +90,8 @@ impl MemoryBucket {
         }
     }
 
-    /// A bucket with one backup for each entry of `keys`, which is that backup's number of keys.
-    /// The oldest comes first.
+    /// Builds a bucket with one backup for each number in `keys`, oldest first. The number says how
+    /// many Redis keys that backup has.
     fn with_backups(keys: impl IntoIterator<Item = u64>) -> Self {
         let mut bucket = Self::default();
         for (number, keys) in (0..).zip(keys) {
@@ -157,7 +159,8 @@ fn latest() -> BucketTask {
     })
 }
 
-/// Retention that keeps two backups, and the oldest backup because it is in use.
+/// A retention task that keeps the two newest backups. It also keeps the oldest backup, which is
+/// marked as in use.
 fn retention(backups: i64) -> BucketTask {
     BucketTask::Retain(Box::new(RetentionOrder {
         ring: directory(0).place,
@@ -255,7 +258,7 @@ fn a_backup_that_is_dated_after_its_manifest_was_stored_is_not_the_newest() {
         bytes: 1,
         modified: directory(stored).id.started(),
     };
-    // The oldest backup was copied into the bucket last.
+    // The oldest backup was copied into the bucket last, and must still sort as the oldest.
     let objects = [listed(0, 30), listed(20, 20), listed(200, 10)];
     let found = backups(directory(0).place.prefix(), &objects);
     assert_eq!(found, [20, 200, 0].map(directory));

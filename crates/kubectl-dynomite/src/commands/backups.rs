@@ -1,4 +1,4 @@
-//! `backup` and `backups`, which create and list `DynomiteBackup` resources.
+//! Implements `backup` and `backups`, which create and list `DynomiteBackup` resources.
 
 use anyhow::{Result, bail, ensure};
 use dynomite_api::crd::{
@@ -71,8 +71,8 @@ pub(super) async fn follow(ring: &Ring, backup: &DynomiteBackup, waiting: Waitin
                     .iter()
                     .filter(|it| it.phase == BackupTokenPhase::Done);
                 let read = text::bytes(Some(status.tokens.iter().map(|it| it.bytes).sum()));
-                // For a backup that is built from the archive, the status message already includes
-                // the bytes.
+                // Omit the byte count for a backup that is built from the archived log, because its
+                // status message already has that count.
                 let message = if is_derived {
                     format!("{phase:?}. {}", status.message)
                 } else {
@@ -109,7 +109,8 @@ pub(super) async fn list(ring: &Ring, format: Format) -> Result<()> {
     })?)
 }
 
-/// The lines below the table; empty for a ring without an archive.
+/// The text below the table of backups, which lists the times that a point-in-time restore can
+/// reach. Empty if the ring does not archive its log.
 fn restorable_times(status: &DynomiteClusterStatus) -> String {
     let mut lines: Vec<_> = windows(status).iter().map(period).collect();
     let archive = condition(&status.conditions, ConditionType::LogArchived);

@@ -1,5 +1,6 @@
-//! `cli`: runs redis-cli in a node's pod. The engine's local socket needs neither password nor TLS,
-//! so no Secret is read, and no password appears in a list of processes.
+//! Implements `cli`, which runs redis-cli in a node's pod. The engine's local socket needs neither
+//! a password nor TLS. So the plugin reads no Secret, and no password appears in a list of
+//! processes.
 
 use std::io::{IsTerminal as _, stdin, stdout};
 use std::process::ExitCode;
@@ -28,10 +29,11 @@ pub(super) async fn run(
     let flags: &[&str] = match words {
         [] if stdin().is_terminal() && stdout().is_terminal() => &["--stdin", "--tty"],
         [] => &["--stdin"],
-        // Options such as -x and --pipe read standard input, and would treat a closed input as an
-        // empty value.
+        // Forward standard input if there are options. Those such as `-x` and `--pipe` read it, and
+        // would treat a closed input as an empty value.
         [first, ..] if first.starts_with('-') => &["--stdin"],
-        // A plain command must not consume the standard input of the script that runs it.
+        // Do not forward standard input to a plain command, because that would consume the input of
+        // the calling script.
         _ => &[],
     };
     let mut command = redis_cli(ring.api(), &node.name, flags);
@@ -45,11 +47,11 @@ pub(super) async fn run(
         command.args(["-n", &database.to_string()]);
     }
     if stdout().is_terminal() {
-        // redis-cli then escapes the control characters in values.
+        // On a terminal, make redis-cli escape the control characters in values.
         command.arg("--no-raw");
     }
     if !words.is_empty() {
-        // With this flag, an error reply gives a non-zero exit code.
+        // Pass `-e`, so that an error reply gives a non-zero exit code.
         command.arg("-e").args(words);
     }
     let status = command.status().await.context(NO_KUBECTL)?;

@@ -1,5 +1,6 @@
-//! `detach`: lets a following ring deliver its pending writes and close its links, and then removes
-//! it from its home's spec.
+//! Implements `detach`, which unlinks a ring from the home that it follows. The ring first delivers
+//! its pending writes and closes its connections to the home. Then the plugin removes the ring from
+//! the home's spec.
 
 use anyhow::{Result, ensure};
 use dynomite_api::contract::HomeRole;
@@ -56,7 +57,8 @@ pub(super) async fn detach_from(
     let changed = ring
         .patch(json!({"spec": {"home": {"detached": true}}}))
         .await?;
-    // The API server silently drops a field that the installed CRD does not have.
+    // Check that the patch took effect, because the API server silently drops a field that the
+    // installed CRD does not have.
     ensure!(
         changed["spec"]["home"]["detached"] == true,
         "this operator cannot detach a ring: upgrade it and its CRDs"

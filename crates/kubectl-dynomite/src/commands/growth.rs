@@ -1,6 +1,8 @@
-//! `scale --with`: checks a home and its following rings, and then detaches, scales and joins them.
+//! Implements `scale --with`, which adds nodes to a home and to the rings that follow it. It checks
+//! all rings, detaches the following rings, scales the home, and joins the rings again.
 //!
-//! Each step reads its starting point from the rings, so the command can be run again after an interruption.
+//! Each step first reads the rings' current state, so the command can be run again after an
+//! interruption.
 
 use std::time::{Duration, Instant};
 
@@ -111,8 +113,9 @@ fn check_links(home: &Ring, followers: &[Ring], nodes: u32) -> Result<()> {
     Ok(())
 }
 
-/// Asks a ring's operator whether the ring could be scaled to `nodes`, judging by the requests of
-/// that ring's own clients.
+/// Asks a ring's operator whether the ring could be scaled to `nodes` per rack. The operator judges
+/// by the requests of that ring's own clients, for example by whether they use keys together that
+/// would land on different nodes.
 async fn check_size(ring: &Ring, nodes: u32, allow_separate_keys: bool) -> Result<()> {
     output::note(&format!("Checking datacenter {}.", ring.spec().datacenter));
     if allow_separate_keys {
@@ -137,7 +140,8 @@ async fn verdict(ring: &Ring, nodes: u32) -> Result<()> {
             Some(("SizeFits", _)) => return Ok(()),
             Some(("CheckingSize", message)) => message,
             Some(("KeysWouldSeparate", message)) => {
-                // The advice is cut off, because the plugin has its own flag for it.
+                // Drop the operator's advice from the message, because a user of the plugin should
+                // pass `--allow-separate-keys` instead.
                 let why = message.split(". To go on").next().unwrap_or(message);
                 bail!(
                     "no ring was detached, because in datacenter {name} {why}. `kubectl dynomite obstacles` shows an example. Check the clients of datacenter {name}, and then run this command again with --allow-separate-keys"

@@ -1,4 +1,5 @@
-//! `key`: where a key lives, and whether its replicas agree. No value leaves a store.
+//! Implements `key`, which shows the nodes that hold a key, and whether their copies agree. It
+//! compares digests, so no value leaves a store.
 
 use std::process::ExitCode;
 
@@ -19,12 +20,13 @@ use crate::store::{StoreSession, ensure_client};
 use crate::text::{self, or_gap, plain, table};
 use dynomite_api::crd::Health;
 
-/// How often to read the replicas. They are not read at the same instant, so a concurrent write can
-/// make them seem to differ.
+/// How many times the replicas are read before they are reported to differ. They are not read at
+/// the same instant, so a concurrent write can make them seem to differ.
 const ATTEMPTS: usize = 3;
 /// Expiry times within this tolerance count as equal, as in the ring's own comparison of replicas.
 const EXPIRY_MARGIN_MILLIS: u64 = 5000;
-/// The digest of a value that is too large to read in one script, or of an unknown type.
+/// The placeholder for the digest of a value that is too large to read in one Lua script, or has an
+/// unknown type.
 const NO_DIGEST: &str = "?";
 
 #[derive(Serialize)]
@@ -34,7 +36,8 @@ struct Location {
     database: u8,
     hash: u32,
     token: Token,
-    /// `None` in databases 1 to 15, which are not sharded.
+    /// The end of the token range that contains the key. `None` in databases 1 to 15, which are not
+    /// sharded.
     range_end: Option<Token>,
     verdict: Verdict,
     replicas: Vec<Replica>,
@@ -217,7 +220,8 @@ fn draw(location: &Location) -> String {
         [
             replica.node.clone(),
             or_gap(value.map(|it| &it.kind)),
-            // A store reports 0 for a type that it cannot measure.
+            // Show no size if an existing key has 0 bytes, because a store reports 0 for a type
+            // that it cannot measure.
             text::bytes(
                 value
                     .filter(|it| it.bytes > 0 || it.digest.is_empty())

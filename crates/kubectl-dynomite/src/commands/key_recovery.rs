@@ -1,5 +1,5 @@
-//! `restore --keys`: shows keys of a backup or of a point in time, or restores them into the
-//! serving ring.
+//! Implements `restore --keys`. It shows some keys as they were in a backup or at a point in time,
+//! or restores them while the ring keeps serving.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use dynomite_api::contract::{KeyAnswer, KeyRecovery, KeyRequest, KeyTask, RecoveryTally};
@@ -73,7 +73,8 @@ pub(super) async fn recover(ring: &Ring, asked: &RestoreArguments, pattern: &str
             })
         },
     };
-    // Nodes may have changed during a long replay.
+    // Read the ring again, because building the backup from the archived log can take long, and
+    // nodes may have changed meanwhile.
     let ring = &ring.read_again().await?;
     let mut session = SidecarSession::open(ring, asked.node.as_deref(), &request).await?;
     let no_match = format!(
@@ -150,8 +151,9 @@ async fn write(
     Ok(())
 }
 
-/// Fails early unless this ring is the home. A former home still lists restorable times, but its
-/// sidecars would refuse the request, and only after the whole archive was replayed.
+/// Fails unless this ring is the home. A former home still lists restorable times, but its sidecars
+/// refuse to restore keys. Without this check, the user would learn that only after the whole
+/// archived log was replayed.
 fn ensure_home(status: &DynomiteClusterStatus) -> Result<()> {
     let archive = condition(&status.conditions, ConditionType::LogArchived);
     ensure!(
@@ -199,7 +201,8 @@ fn stake(ring: &Ring, asked: &RestoreArguments, tally: &RecoveryTally) -> String
     sentences.join(" ")
 }
 
-/// A sentence about the keys that are left unchanged; empty if there are none.
+/// A sentence for the user about the matching keys that the restore leaves unchanged; empty if
+/// there are none.
 fn left(tally: &RecoveryTally) -> String {
     let existing = match &tally.doubt {
         Some(doubt) => format!("existing, which may have had other writes, because {doubt}"),

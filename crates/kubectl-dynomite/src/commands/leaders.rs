@@ -1,4 +1,5 @@
-//! `switchover`: moves the leaders out of racks, for example before maintenance of their zone.
+//! Implements `switchover`, which moves the leaders out of racks, for example before maintenance of
+//! their zone.
 
 use std::time::Duration;
 
@@ -12,8 +13,8 @@ use crate::progress::{self, Progress};
 use crate::ring::Ring;
 use crate::view::View;
 
-/// The default timeout. A handover takes moments, but older releases ignore the annotation, and the
-/// command would then wait for ever.
+/// The default timeout of `switchover`. A leadership transfer is quick. But older releases ignore
+/// the annotation that requests it, and the command would then wait for ever.
 const SWITCHOVER_TIMEOUT: Duration = Duration::from_mins(1);
 
 pub(super) async fn move_out(ring: &Ring, racks: &[String], waiting: Waiting) -> Result<()> {

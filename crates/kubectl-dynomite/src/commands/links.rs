@@ -1,4 +1,6 @@
-//! `join`: gives each of two rings the other's link Secret, and sets their home.
+//! Implements `join`, which links the rings of two datacenters. Each ring publishes a *link Secret*
+//! with what another ring needs to connect to it. The command gives each ring the other's link
+//! Secret, and sets their home.
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +16,8 @@ use crate::output;
 use crate::progress::{self, Progress, activity};
 use crate::ring::Ring;
 
-/// For this long, it is normal that the other side of a new link is still unreachable.
+/// For this long after two rings were linked, the command does not report that the other ring is
+/// unreachable, because that is still normal.
 const DIAL_GRACE_PERIOD: Duration = Duration::from_secs(20);
 const INTERVAL: Duration = Duration::from_millis(500);
 
@@ -71,7 +74,8 @@ pub(super) async fn join_to(
         output::confirm(&stake, consent.yes)?;
     }
     let (own, theirs) = (published(ring).await?, published(other).await?);
-    // The operator checks this too, but only after `spec.home` is set, which cannot be undone.
+    // Check that both rings shard keys alike. The operator checks this too, but only after
+    // `spec.home` is set, which cannot be undone.
     for key in ["tokens", "hash", "hashTag"] {
         ensure!(
             own[key] == theirs[key] || key == "tokens" && takes_map,
@@ -88,8 +92,9 @@ pub(super) async fn join_to(
         spec["home"] = json!({"datacenter": home.datacenter, "epoch": home.epoch, "forceEpoch": null, "detached": null});
     }
     if takes_map {
-        // The home accepts only a link Secret with its own ring map, so this ring must adopt that
-        // map first.
+        // Link this ring first, and wait until it has adopted the home's token ranges. The home
+        // accepts this ring's link Secret (its connection details) only if that lists the same
+        // tokens.
         let tokens = theirs["tokens"].clone();
         spec["nodesPerRack"] = json!(other.ranges().len());
         link(ring, &other.spec().datacenter, theirs, &home, spec).await?;
@@ -102,7 +107,8 @@ pub(super) async fn join_to(
     if local_writes {
         let change = json!({"spec": {"home": {"localWrites": true}}});
         let changed = ring.read_again().await?.patch(change).await?;
-        // The API server silently drops a field that the installed CRD does not have.
+        // Check that the patch took effect, because the API server silently drops a field that the
+        // installed CRD does not have.
         ensure!(
             changed["spec"]["home"]["localWrites"] == true,
             "the rings are linked, but this operator does not support local writes: upgrade it and its CRDs, and join again"
@@ -120,8 +126,8 @@ pub(super) async fn join_to(
     .await
 }
 
-/// Whether a ring has never served, and was created from an outdated manifest whose home has an
-/// earlier epoch than `epoch`.
+/// Whether the ring was just recreated from outdated YAML. Such a ring has never served, and its
+/// `spec.home.epoch`, which increases each time the home moves, is below `epoch`.
 fn is_rebuilt(ring: &Ring, epoch: u16) -> bool {
     ring.status().is_none_or(|it| it.served_since.is_none())
         && (ring.spec().home.as_ref()).is_some_and(|it| it.epoch < epoch)
@@ -137,11 +143,12 @@ async fn after_moves(ring: &Ring, waiting: Waiting) -> Result<Ring> {
             ring = ring.read_again().await?;
             continue;
         }
-        // Do not wait for a following ring: it moves no keys, and gets its size from this join.
+        // Do not wait for the rescale of a ring that follows another datacenter. It migrates no
+        // keys itself, and gets its size from this join.
         let follows = home_of(&ring).is_some_and(|(home, _)| *home != ring.spec().datacenter);
         let change = ring.status().and_then(|it| it.rescale.as_ref());
-        // Do not wait for a rescale that is refused. A linked ring refuses any other size, and must
-        // still be able to renew its link.
+        // Do not wait for a rescale that the operator refuses. A linked ring refuses every change
+        // of size, and `join` must still be able to renew its link.
         let Some(change) = change.filter(|it| !follows && it.reason != "RescaleUnsupported") else {
             return Ok(ring);
         };
@@ -164,7 +171,7 @@ async fn after_moves(ring: &Ring, waiting: Waiting) -> Result<Ring> {
     }
 }
 
-/// Fails unless the operator will let `ring` adopt the ring map of `other`.
+/// Fails unless the operator will let `ring` adopt the token ranges (the ring map) of `other`.
 fn check_map(ring: &Ring, other: &Ring, home: &HomeSpec) -> Result<()> {
     let differ = "the rings differ in their tokens, and nothing was changed";
     ensure!(
@@ -206,8 +213,8 @@ pub(super) fn linked_names(ring: &Ring) -> Option<String> {
     (ring.spec().home.is_some() && !names.is_empty()).then(|| names.join(", "))
 }
 
-/// The warning about what a restore does to other datacenters. Fails unless this ring is their
-/// home.
+/// The warning, shown before a restore, that the data of linked datacenters is replaced too. Fails
+/// if this ring is linked but is not the home.
 pub(super) fn stake_of_restore(ring: &Ring) -> Result<String> {
     if let Some(home) = ring.status().and_then(|it| it.home.as_ref()) {
         ensure!(
@@ -240,7 +247,7 @@ fn compare_stores(ring: &Ring, home: &Ring) -> Result<()> {
     Ok(())
 }
 
-/// Another ring, by default in the namespace and context of this ring.
+/// Reads another ring, by default in the namespace and the kubeconfig context of this ring.
 pub(super) async fn find(
     ring: &Ring,
     name: &str,
@@ -255,8 +262,8 @@ pub(super) async fn find(
     Ring::read(api.in_namespace(namespace), name).await
 }
 
-/// The home for a ring that has none yet: the home of the other ring, or else the other ring
-/// itself.
+/// Chooses the home that both rings have after the join. It is the home of `other`, or `other`
+/// itself if that has no home yet. Fails if the join would overwrite the wrong ring's data.
 fn shared_home(ring: &Ring, other: &Ring) -> Result<HomeSpec> {
     let (own, theirs) = (&ring.spec().datacenter, &other.spec().datacenter);
     ensure!(
@@ -271,8 +278,8 @@ fn shared_home(ring: &Ring, other: &Ring) -> Result<HomeSpec> {
             .iter()
             .any(|it| it.name == *theirs);
     match home_of(ring).filter(|_| !is_rebuilt(ring, epoch)) {
-        // Refuse rings with different homes: the home with the higher epoch would replace the data
-        // of the other side.
+        // Refuse rings with different homes. The home with the higher epoch (the count of home
+        // changes) would win, and replace the data of the other side.
         Some((named, _)) if named != datacenter && !is_renewal => bail!(
             "this ring has the home {named}, and cannot follow {datacenter}: join a new ring, and name the ring with the data in --to"
         ),
@@ -290,7 +297,8 @@ fn shared_home(ring: &Ring, other: &Ring) -> Result<HomeSpec> {
     }
 }
 
-/// The name and epoch of a ring's home. The spec of a former home may be stale.
+/// The datacenter that is a ring's home, and the home's epoch (a number that increases each time
+/// the home moves). Prefers the status, because the spec of a former home may be stale.
 fn home_of(ring: &Ring) -> Option<(&String, u16)> {
     let named = ring.spec().home.as_ref()?;
     let in_force = ring
@@ -315,7 +323,8 @@ async fn entries(ring: &Ring, name: &str) -> Result<Option<Value>> {
     }
 }
 
-/// The entries of a ring's link Secret. If the ring has no gateway, this adds one.
+/// Waits for the ring's link Secret, which has what another ring needs to connect, and returns its
+/// entries. Sets `spec.gateway` first if the ring has neither a gateway nor a home.
 async fn published(ring: &Ring) -> Result<Value> {
     if ring.spec().home.is_none() && ring.spec().gateway.is_none() {
         ring.patch(json!({"spec": {"gateway": {}}})).await?;
@@ -326,7 +335,8 @@ async fn published(ring: &Ring) -> Result<Value> {
         if now.current_status().is_some()
             && let Some(entries) = entries(ring, &name).await?
         {
-            // Do not copy a user's unrelated Secret of that name out of its namespace.
+            // Check that the Secret has the operator's entries, so that a user's unrelated Secret
+            // of that name is not copied out of its namespace.
             ensure!(
                 entries["serverName"].is_string(),
                 "Secret {name} is not a link Secret: rename it, because the operator needs that name"
@@ -343,7 +353,8 @@ async fn published(ring: &Ring) -> Result<Value> {
     }
 }
 
-/// Waits until a ring's link Secret lists these tokens, and returns its entries.
+/// Waits until the Secret in which a ring publishes its connection details lists these tokens.
+/// Returns the Secret's entries.
 async fn published_with(ring: &Ring, tokens: &Value) -> Result<Value> {
     let start = Instant::now();
     loop {
@@ -362,8 +373,8 @@ async fn published_with(ring: &Ring, tokens: &Value) -> Result<Value> {
     }
 }
 
-/// Gives a ring the link Secret of a datacenter. Adds that datacenter and its Secret to the ring's
-/// spec, together with the changes in `spec`.
+/// Copies `data`, the connection details of another datacenter, into a Secret next to `ring`. Adds
+/// that datacenter and the Secret to the ring's spec, together with the changes in `spec`.
 async fn link(
     ring: &Ring,
     datacenter: &str,
@@ -394,8 +405,7 @@ async fn link(
             "Secret {name} is not a link to datacenter {datacenter}: delete it, or set another linkSecret"
         );
         for key in held.as_object().into_iter().flat_map(serde_json::Map::keys) {
-            // An entry that the source Secret does not have becomes null, so that the patch removes
-            // it.
+            // Set each entry that only the old Secret has to null, so that the patch removes it.
             data[key] = data[key].take();
         }
         ring.api()
@@ -422,8 +432,8 @@ fn look(ring: &Ring, other: &str, silent_since: &mut Option<Instant>) -> Result<
     let is_linked =
         home.is_some_and(|it| it.remotes.iter().any(|it| it.name == other && it.reachable));
     let has_copied = is_linked && home.is_some_and(|it| !it.lacks_data);
-    // For the progress bar, each ready node is a step, and so are the link, the first copy and the
-    // completion.
+    // Count one step of the progress bar for each ready node. Three more steps are the connection
+    // to the other datacenter, the first copy of the home's data, and the completion.
     let (ready, nodes) = (
         ring.nodes().filter(|it| it.ready).count(),
         ring.nodes().count(),

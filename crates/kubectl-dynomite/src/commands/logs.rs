@@ -1,4 +1,5 @@
-//! `logs`: the lines of all containers, merged by their kubelets' timestamps.
+//! Implements `logs`, which prints the logs of all containers, merged by their kubelets'
+//! timestamps.
 //!
 //! `--follow` polls instead of keeping streams open, so it survives a pod's replacement and can
 //! still sort the lines.
@@ -92,7 +93,8 @@ pub(super) async fn print(ring: &Ring, node: Option<&str>, tail: u32, follow: bo
     }
 }
 
-/// The API server accepts only whole seconds, so some lines are returned twice.
+/// The query parameter that asks for the log lines since `time`. The API server accepts only whole
+/// seconds, so it returns some lines twice.
 fn since(time: Timestamp) -> String {
     format!("sinceTime={time:.0}")
 }

@@ -1,4 +1,4 @@
-//! Finds the ring, and runs the command.
+//! Finds the ring that the command line refers to, and runs the subcommand on it.
 
 mod backups;
 mod cli;
@@ -154,7 +154,8 @@ async fn find_ring(api: Kubernetes, command: &Command) -> Result<Ring> {
     Ring::find(api, command)
         .await
         .map_err(|error| match command {
-            // In `cli ping`, the Redis command is mistaken for a ring's name.
+            // Add a hint about `--`, because in `kubectl dynomite cli ping` the Redis command is
+            // parsed as a ring's name.
             Command::Cli {
                 target, command, ..
             } if target.ring.is_some() && command.is_empty() && error.is::<Missing>() => {

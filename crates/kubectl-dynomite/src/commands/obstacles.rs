@@ -1,5 +1,5 @@
-//! `obstacles`: lists the keys that block a rescale. The status leaves them out, because users who
-//! may read the status may have no permission to read the data.
+//! Implements `obstacles`, which lists the keys that block a rescale. The ring's status does not
+//! name these keys, because a user who may read the status may have no permission to read the data.
 
 use std::process::Stdio;
 

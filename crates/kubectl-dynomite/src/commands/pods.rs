@@ -1,5 +1,5 @@
-//! `restart`, `replace` and `maintenance`. Each sets an annotation, and the operator decides when
-//! it is safe to delete a pod.
+//! Implements `restart`, `replace` and `maintenance`. Each only sets an annotation, and the
+//! operator decides when it is safe to delete a pod.
 
 use std::time::Duration;
 
@@ -121,8 +121,9 @@ fn stake(view: &View, node: &NodeStatus, force: bool) -> Result<String> {
     ))
 }
 
-/// Whether the annotation allows maintenance now. The status still shows a wait for a maintenance
-/// window until the operator has seen that annotation.
+/// Whether the annotation from `kubectl dynomite maintenance` allows restarts now. The status
+/// cannot tell that, because it reports a wait for a maintenance window until the operator has seen
+/// the annotation.
 fn is_window_opened(ring: &Ring) -> bool {
     let end = ring
         .resource()

@@ -1,5 +1,5 @@
-//! `promote`: makes this ring's datacenter the home, by setting it in `spec.home` with a higher
-//! epoch.
+//! Implements `promote`, which makes this ring's datacenter the home. It writes the datacenter into
+//! `spec.home` with a higher *epoch*, the number that increases each time the home moves.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ use crate::progress::{self, Progress, activity};
 use crate::ring::Ring;
 use crate::{output, text};
 
-/// How long the status of a former home may still show it as the home.
+/// How long after the home has moved the old home's status may still show it as the home.
 const MAX_STATUS_AGE: Duration = Duration::from_secs(10);
 
 pub(super) async fn promote(
@@ -56,8 +56,8 @@ pub(super) async fn promote(
             !named.detached,
             "this ring is detached: run `kubectl dynomite join` first"
         );
-        // Require a reachable home. A planned switchover cannot be withdrawn, and would happen at
-        // whatever time the home returns.
+        // Without `--force`, require that the current home is reachable. The request cannot be
+        // withdrawn, so otherwise the home would move at whatever time the current home returns.
         ensure!(
             is_reachable(home) || home.role == HomeRole::TakingOver,
             "no home is reachable that could hand over: wait for it, or add --force if it is lost for good, which loses the writes that have not arrived"
@@ -82,7 +82,7 @@ pub(super) async fn promote(
 }
 
 /// Fails if this ring has not yet copied the home's data. The operator would block that promotion
-/// too, but by then the spec's epoch could not be lowered again.
+/// too, but only after the plugin has raised `spec.home.epoch`, which cannot be lowered again.
 fn ensure_data(ring: &Ring, home: &HomeStatus, force: bool) -> Result<()> {
     if !home.lacks_data || !force && is_reachable(home) {
         return Ok(());
@@ -100,8 +100,8 @@ fn ensure_data(ring: &Ring, home: &HomeStatus, force: bool) -> Result<()> {
     Ok(())
 }
 
-/// While the status shows this ring as the home, polls it for a while. The status may be stale if
-/// the user switches back right after a switchover.
+/// Reads the ring, and polls for up to `timeout` while its status still shows it as the home. That
+/// status may be stale, if the user moves the home back right after moving it away.
 async fn unless_just_deposed(ring: &Ring, timeout: Duration) -> Result<Ring> {
     let end = Instant::now() + timeout;
     loop {

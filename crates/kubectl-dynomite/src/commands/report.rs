@@ -1,7 +1,8 @@
-//! `report`: one archive for a bug report.
+//! Implements `report`, which collects the ring's state and logs into one tar archive for a bug
+//! report.
 //!
-//! It reads no Secret and asks no store. It also leaves out the stores' logs, because a crash report
-//! or a script can write keys and values there.
+//! It reads no Secret and sends no command to a store. It also leaves out the stores' logs, because
+//! a crash report or a script can write keys and values there.
 
 use std::fs::File;
 use std::path::PathBuf;
@@ -23,17 +24,18 @@ use crate::view::View;
 use crate::{output, scrape, text};
 
 const LOG_RANGE: &str = "tailLines=2000";
-/// In a message from an operator of an older release, the text after this phrase may contain keys.
+/// The report cuts off each message after this phrase, because an operator of an older release may
+/// quote Redis keys there.
 const QUOTE_OF_KEYS: &str = "The engine reports: ";
 const REMOVED: &str = "(removed)";
-/// Substrings of the names of settings that may hold a secret. They are short, so that they also
-/// match a mistyped name.
+/// A setting is redacted if its name contains one of these strings, because it may hold a secret.
+/// The strings are short, so that they also match a mistyped name.
 const SECRET_SETTINGS: [&str; 7] = ["pas", "requ", "auth", "secret", "token", "user", "rename"];
-/// A shorter value, such as `yes`, is not redacted from other text, because it also occurs there by
-/// chance.
+/// The minimum length of a secret setting's value that is also redacted wherever other text quotes
+/// it. A shorter value, such as `yes`, also occurs by chance.
 const SECRET_LENGTH_MIN: usize = 4;
 
-/// A file's name, and its text or why it is missing.
+/// One file of the report: its name, and either its text or the reason why it is missing.
 type Entry = (String, Result<String>);
 
 pub(super) async fn write(
@@ -74,7 +76,8 @@ pub(super) async fn write(
     }));
     entries.extend(objects(ring).await);
     entries.extend(node_logs(ring).await);
-    // Findings, Events and logs quote a setting that the store has rejected.
+    // Redact the values of secret settings in all files. If the store rejects a setting, the
+    // status, Events and logs quote its value.
     for (name, value) in ring.spec().store.settings.texts() {
         if may_be_secret("settings", &name) && value.len() >= SECRET_LENGTH_MIN {
             for text in entries
@@ -207,7 +210,8 @@ fn redact(parent: &str, value: &mut Value) {
                 }
             }
         }
-        // A URL or a seed with a user and a password.
+        // Redact a URL or a peer address that contains `@`, because it may include a user and a
+        // password.
         Value::String(text)
             if (text.contains("://") || parent == "seeds") && text.contains('@') =>
         {
@@ -235,7 +239,8 @@ fn may_be_secret(parent: &str, name: &str) -> bool {
         "containers" | "initContainers" | "ephemeralContainers" => {
             matches!(name, "command" | "args")
         }
-        // Kubernetes may copy the end of a container's log here.
+        // Redact a terminated container's message, because Kubernetes may copy the end of its log
+        // there.
         "terminated" => name == "message",
         _ => false,
     }

@@ -1,4 +1,4 @@
-//! `restore` of the whole ring, which creates a `DynomiteRestore` and follows its progress.
+//! Implements `restore` for the whole ring. It creates a `DynomiteRestore` and shows its progress.
 
 use anyhow::{Result, bail, ensure};
 use dynomite_api::crd::{
@@ -17,8 +17,8 @@ use crate::text::{self, or_gap};
 use crate::view::{View, windows};
 use crate::{moment, output};
 
-/// How long a healthy restore may wait for replicas to start copying. After that, the status
-/// message is shown.
+/// How long a healthy restore may wait for the other replicas to start copying the restored data.
+/// After that, the plugin shows the restore's status message, which it hides at first.
 const LATE_COPY_THRESHOLD: SignedDuration = SignedDuration::from_mins(1);
 
 pub(super) async fn restore(ring: &Ring, asked: &RestoreArguments) -> Result<()> {
@@ -101,8 +101,8 @@ pub(super) async fn completed(ring: &Ring, name: &str) -> Result<DynomiteBackup>
 async fn describe(ring: &Ring, name: &str) -> Result<String> {
     let backup = completed(ring, name).await?;
     let status = backup.status.unwrap_or_default();
-    // Prefer the time of the data: a backup that is built from the archive has older data than its
-    // own start time.
+    // Show the time that the data represents, if the backup has one. A backup that was built from
+    // the archived log has older data than its start time suggests.
     let time = status
         .time
         .parse()
@@ -116,7 +116,8 @@ async fn describe(ring: &Ring, name: &str) -> Result<String> {
     ))
 }
 
-/// The download, the load and the copies to the other racks count as a third each.
+/// Converts a restore's status to a percentage and a message. The download, the load into the
+/// stores, and the copy to the other racks count as a third each.
 fn restore_progress(name: &str, status: &DynomiteRestoreStatus) -> Result<Progress> {
     let sizes = status
         .tokens

@@ -1,4 +1,4 @@
-//! `scale`, which sets `spec.nodesPerRack` and follows the keys as they move.
+//! Implements `scale`, which sets `spec.nodesPerRack` and shows the progress of the key migration.
 
 use anyhow::{Result, bail, ensure};
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! `status`, once or live.
+//! Implements `status`, which shows the ring's health once, or keeps refreshing it with `--watch`.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -20,7 +20,8 @@ pub(super) async fn show(ring: &Ring, format: Format) -> Result<ExitCode> {
     Ok(view.headline.health.into())
 }
 
-/// Runs until it is interrupted, even through an outage of the API server.
+/// Keeps refreshing the status until the user interrupts the command. An outage of the API server
+/// does not end it.
 pub(super) async fn watch(ring: &Ring, format: Format) -> Result<()> {
     let terminal = Term::stdout();
     let redraws = terminal.is_term() && format.is_for_people();
@@ -44,7 +45,8 @@ pub(super) async fn watch(ring: &Ring, format: Format) -> Result<()> {
     }
 }
 
-/// The lines that fit the terminal, so that the headline never scrolls away.
+/// The first lines of `frame` that fit the terminal. The rest is cut off, so that the first line,
+/// which sums up the ring's health, never scrolls away.
 fn top_of(frame: &str, (height, width): (u16, u16)) -> String {
     let mut rows = 0;
     let fits = |line: &&str| {

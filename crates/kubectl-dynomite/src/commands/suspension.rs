@@ -1,4 +1,4 @@
-//! `pause`, `hibernate` and `resume`, which set `spec.paused` and `spec.hibernated`.
+//! Implements `pause`, `hibernate` and `resume`, which set `spec.paused` and `spec.hibernated`.
 
 use anyhow::{Result, ensure};
 use dynomite_api::contract::Persistence;
@@ -64,7 +64,8 @@ async fn request_hibernation(ring: &Ring, consent: Consent) -> Result<()> {
     }
     output::confirm(&stake, consent.yes)?;
     let changed = ring.patch(json!({"spec": {"hibernated": true}})).await?;
-    // The API server silently drops a field that the installed CRD does not have.
+    // Check that the patch took effect, because the API server silently drops a field that the
+    // installed CRD does not have.
     ensure!(
         changed["spec"]["hibernated"] == true,
         "this operator cannot hibernate rings: upgrade it and its CRDs first"
@@ -88,7 +89,8 @@ pub(super) async fn resume(ring: &Ring, waiting: Waiting) -> Result<()> {
     }
     progress::follow("the start", waiting, async || {
         let now = ring.read_again().await?;
-        // An edit during the hibernation may keep a serving ring in the phase `Updating`.
+        // Also accept the phase `Updating`. If the spec was edited during the hibernation, a ring
+        // that serves may stay in that phase.
         let serves = now.is_in(ClusterPhase::Ready) || now.is_in(ClusterPhase::Updating);
         if serves && now.nodes().all(|node| node.ready) {
             return Ok(Progress::Done("All nodes serve again.".to_owned()));

@@ -1,4 +1,5 @@
-//! `top`: the traffic of each node, and the slow commands and notable keys of the whole ring.
+//! Implements `top`, which shows each node's traffic, and the ring's slowest commands, largest keys
+//! and hottest keys.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
@@ -20,12 +21,14 @@ use crate::view::{Node, View};
 
 /// The time over which traffic is measured.
 const SAMPLE_DURATION: Duration = Duration::from_secs(1);
-/// The length of each ranking.
+/// The number of rows in each ranking, such as that of the largest keys.
 const PLACES: usize = 10;
-/// The commands with which sidecars and engines check, configure and copy a store.
+/// The commands with which sidecars and engines check, configure and copy a store. They are left
+/// out of the slowest commands, because no client has sent them.
 const UPKEEP: &str = "BGREWRITEAOF BGSAVE CLIENT COMMAND CONFIG ECHO INFO PING PSYNC REPLCONF \
                       REPLICAOF ROLE SAVE SLAVEOF SLOWLOG _DB_NAME _FETCH_FILE _FETCH_META";
-/// The beginnings of the scripts that compare and repair replicas, and of the plugin's own scripts.
+/// The beginnings of the Lua scripts that the ring runs to compare and repair replicas, and of the
+/// plugin's own scripts. They are left out of the slowest commands too.
 const UPKEEP_SCRIPTS: [&str; 7] = [
     "-- Computes a key's digest (type",
     "-- Reads a value in small steps,",
@@ -106,7 +109,7 @@ impl Rankings {
         self.examined_keys += other.examined_keys;
         keep_highest(&mut self.slowest, other.slowest, |it| it.microseconds);
         keep_highest(&mut self.largest, other.largest, |it| it.bytes);
-        // A key is ranked by its highest counter among the replicas.
+        // List each hot key only once, with the highest access counter that any replica has for it.
         self.hottest.extend(other.hottest);
         self.hottest.sort_by_key(|it| Reverse(it.frequency));
         let mut seen = BTreeSet::new();
@@ -123,7 +126,7 @@ fn keep_highest<T, K: Ord>(ranking: &mut Vec<T>, more: Vec<T>, score: impl Fn(&T
 
 pub(super) async fn show(ring: &Ring, keys_max: u64, format: Format) -> Result<()> {
     ring.ensure_awake()?;
-    // The traffic is measured first, because the search for keys adds to the latency.
+    // Measure the traffic before scanning the keys, because the scan adds to the latency.
     let earlier = scrape::all(ring).await;
     tokio::time::sleep(SAMPLE_DURATION).await;
     let later = scrape::all(ring).await;
@@ -180,8 +183,10 @@ async fn rank(ring: &Ring, view: &View, keys_max: u64, gaps: &mut Vec<String>) -
     Ok(rankings)
 }
 
-/// One replica of each token `is_measured` for the sizes of its keys. Every replica is searched for
-/// hot keys, because a read counts only at the replica that answers it.
+/// Reads one node's slow log, and scans its keys for the largest and the hottest.
+///
+/// Key sizes are reported only if `is_measured`, which is true for one replica of each token. Hot
+/// keys are reported by every replica, because a read counts only at the replica that answers it.
 async fn search(
     ring: &Ring,
     view: &View,
@@ -202,7 +207,8 @@ async fn search(
     for command in &mut found.slowest {
         command.node.clone_from(&node.name);
     }
-    // Scan the databases round-robin, so that a large database does not use up the limit.
+    // Scan the databases round-robin, so that one large database does not use up the `--keys`
+    // limit.
     let holds = |it: Database| {
         view.databases_token == Some(node.token) && view.databases.contains_key(&it.number())
     };

@@ -1,4 +1,4 @@
-//! `version`: the releases of the plugin, the operator and the nodes.
+//! Implements `version`, which prints the releases of the plugin, the operator and the nodes.
 
 use std::collections::BTreeMap;
 
@@ -28,8 +28,8 @@ fn line(part: &str, text: &str) -> Result<()> {
     output::sentence(&format!("{part:10}{text}"))
 }
 
-/// Prints the plugin's version. That needs no cluster, so it is printed before any connection
-/// error.
+/// Prints the plugin's version. It is called before the plugin connects, so that the version
+/// appears even if the cluster is unreachable.
 pub(super) fn show_own() -> Result<()> {
     line("Plugin", OWN)
 }

@@ -1,4 +1,5 @@
-//! `writes`: finds mistaken writes in the archive of the log, and prints how to undo them.
+//! Implements `writes`, which searches the archived log for mistaken writes, and prints how to undo
+//! them.
 
 use anyhow::{Result, bail, ensure};
 use dynomite_api::contract::{KeyAnswer, KeyRequest, KeyTask, LoggedWrite, WriteList, WriteSearch};
@@ -12,9 +13,11 @@ use crate::sidecar::{BAD_ANSWER, SidecarSession};
 use crate::text::{counted, plain, shell_word, table};
 use crate::{moment, output};
 
-/// A store logs either command for a deletion, depending on its settings.
+/// The two commands as which a deletion can appear in the log. The store's settings decide which,
+/// so a search for either matches both.
 const DELETIONS: [&str; 2] = ["DEL", "UNLINK"];
-/// The most undo commands to suggest. Each of them replays the log, which is slow.
+/// The most `restore --undo` commands that are suggested. Each of them replays the archived log,
+/// which is slow.
 const UNDO_COMMANDS_MAX: usize = 10;
 
 #[derive(Serialize)]
@@ -22,7 +25,8 @@ const UNDO_COMMANDS_MAX: usize = 10;
 struct Listing {
     #[serde(flatten)]
     found: WriteList,
-    /// The millisecond before the first write.
+    /// The time to restore in order to get the data before the first write found. It is one
+    /// millisecond before that write.
     restore_time: Option<Timestamp>,
 }
 
@@ -72,7 +76,8 @@ pub(super) async fn list(ring: &Ring, asked: &WritesArguments) -> Result<()> {
     })?)
 }
 
-/// The names under which the log may record the typed commands.
+/// Converts the command names that the user typed to the names under which the archived log may
+/// record them.
 pub(super) fn logged_commands(typed: &[String]) -> Result<Vec<String>> {
     let mut commands: Vec<_> = typed.iter().map(|it| it.to_uppercase()).collect();
     ensure!(

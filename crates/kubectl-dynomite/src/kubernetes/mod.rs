@@ -1,5 +1,5 @@
-//! Requests to the API server with the user's kubeconfig. Each failure becomes a one-sentence
-//! error.
+//! Sends requests to the API server with the user's kubeconfig, and turns each failure into a
+//! one-sentence error.
 
 mod port_forward;
 #[cfg(unix)]
@@ -27,7 +27,7 @@ use crate::text::shell_word;
 
 pub(crate) const CORE: &str = "api/v1";
 pub(crate) const OURS: &str = "apis/dynomite.io/v1alpha1";
-/// How many requests to pods are in flight at once.
+/// The most requests to pods that are in flight at once.
 pub(crate) const FAN_OUT: usize = 64;
 pub(crate) const NO_KUBECTL: &str =
     "kubectl cannot be started: put it on the PATH, or set KUBECTL_PATH to its path";
@@ -68,7 +68,8 @@ impl ApiError {
 #[error("{0}")]
 pub(crate) struct Missing(String);
 
-/// Replaces the error for a missing object with a sentence that says what to do.
+/// Replaces a "not found" error with `sentence`, which tells the user what to do. Other errors stay
+/// unchanged.
 pub(crate) fn if_missing(error: anyhow::Error, sentence: String) -> anyhow::Error {
     match error.downcast_ref() {
         Some(ApiError::NotFound(_)) => Missing(sentence).into(),
@@ -104,7 +105,8 @@ pub(crate) struct Kubernetes {
     namespace: String,
     connection: Rc<Connection>,
     is_logged_in: Rc<Cell<bool>>,
-    /// The pods that answer only through a port forward.
+    /// The pods whose metrics were last fetched through a port forward, because the API server's
+    /// pod proxy failed. The next request for them skips the proxy.
     forwarded: Rc<RefCell<BTreeSet<String>>>,
 }
 
@@ -127,8 +129,8 @@ impl Kubernetes {
         &self.namespace
     }
 
-    /// The flags to add to a suggested command, so that it cannot reach a ring of the same name in
-    /// another namespace or cluster.
+    /// The flags to add to a command that the plugin suggests to the user. They keep that command
+    /// from reaching a ring of the same name in another namespace or cluster.
     pub(crate) fn location_flags(&self) -> String {
         let Connection {
             context,
@@ -196,8 +198,8 @@ impl Kubernetes {
         )?)
     }
 
-    /// A pod's metrics. The error does not include the pod's name, so that equal errors can be
-    /// shown once.
+    /// Fetches a pod's metrics. The error does not include the pod's name, so that the same error
+    /// of many pods can be shown once.
     pub(crate) async fn metrics(&self, node: &NodeStatus) -> Result<String, &'static str> {
         let pod = &node.name;
         if self.forwarded.borrow_mut().remove(pod) {
@@ -288,7 +290,7 @@ impl Kubernetes {
 
 async fn text_of(response: Response<Body>) -> Result<String> {
     let body = response.into_body().collect_bytes().await?;
-    // Logs may hold any bytes.
+    // Convert lossily, because a container's log may not be valid UTF-8.
     Ok(String::from_utf8_lossy(&body).into_owned())
 }
 
@@ -332,8 +334,8 @@ async fn direct_client(connection: &Connection) -> Result<Client> {
             .impersonate
             .clone_from(&connection.impersonated);
     }
-    // The API server's pod proxy answers 503 for a node that is down, and retries would delay the
-    // view.
+    // Disable retries. The API server's pod proxy answers 503 for a node that is down, and retrying
+    // that would delay the output.
     config.default_retry = false;
     Ok(Client::try_from(config)?)
 }

@@ -1,5 +1,6 @@
-//! One HTTP request to a pod through its kubelet, which no firewall between the API server and the
-//! pods can block. `kubectl port-forward` would need a process, a login and a local port for each pod.
+//! Fetches a pod's metrics through a port forward. That goes through the kubelet, so a firewall
+//! between the API server and the pods cannot block it. The plugin does not run `kubectl
+//! port-forward`, which would need a process, a login and a local port for each pod.
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_api::contract::PORT_PLAIN;
@@ -16,7 +17,8 @@ use super::ApiError;
 
 const PAGE_BYTES_MAX: usize = 8 << 20;
 
-/// Aborts the port forward's task when it is dropped, even if the caller has timed out.
+/// A guard that aborts the port forward's task when it is dropped, for example because the caller
+/// has timed out.
 struct Forward(Portforwarder);
 
 impl Drop for Forward {

@@ -1,8 +1,9 @@
 //! Sends requests through `kubectl proxy`, so that kubeconfigs, proxies, certificates and logins
 //! work exactly as they do in the user's kubectl.
 //!
-//! kubectl adds the user's credentials to every request. It therefore listens on a socket in a
-//! private directory, and not on a port that other users of the machine could call.
+//! `kubectl proxy` adds the user's credentials to every request. So the plugin makes it listen on a
+//! Unix socket in a private directory, and not on a port that other users of the machine could
+//! call.
 
 use std::fs::Permissions;
 use std::io::{IsTerminal as _, stdin};
@@ -28,10 +29,12 @@ use crate::connection::Connection;
 
 const SOCKET: &str = "api";
 const POD_NAMESPACE_FILE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
-/// Parts of the lines that kubectl logs for a failed request. The plugin reports that failure itself.
+/// Lines of kubectl's standard error that contain one of these strings are not shown. They report a
+/// failed request, which the plugin reports itself.
 const NOISE: [&str; 3] = [" proxy_server.go:", " upgradeaware.go:", " httputil: "];
-/// A script that kills kubectl when its own standard input closes, which also happens when the
-/// plugin is killed. It kills child processes too, because `kubectl` may be a wrapper script.
+/// A shell script that kills `kubectl proxy` when the plugin exits, even if the plugin is killed.
+/// It notices that when its standard input closes. It kills child processes too, because `kubectl`
+/// may be a wrapper script.
 const CLEANUP: &str = r#"
 end() { for child in $(command -p pgrep -P "$1"); do end "$child"; done; kill "$1"; }
 read -r kubectl && { read -r _; end "$kubectl"; }
@@ -41,8 +44,8 @@ command -p rm -r -- "$1"
 struct Relay {
     directory: TempDir,
     _cleanup: Child,
-    /// This process is never reaped, so its pid is not reused while the plugin runs, and the
-    /// cleanup cannot kill an unrelated process.
+    /// The `kubectl proxy` process. The plugin never reaps it, so its pid is not reused while the
+    /// plugin runs, and the cleanup script cannot kill an unrelated process.
     _kubectl: Child,
 }
 
@@ -68,7 +71,8 @@ impl Relay {
         let mut cleanup = Command::new("/bin/sh")
             .args(["-c", CLEANUP, "sh"])
             .arg(directory.path())
-            // Use a separate process group, because Ctrl-C kills the plugin's whole group.
+            // Run the cleanup script in its own process group, because Ctrl-C kills the plugin's
+            // whole process group.
             .process_group(0)
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
@@ -79,8 +83,8 @@ impl Relay {
             .kubectl()
             .args(["proxy", "--append-server-path", "--unix-socket"])
             .arg(directory.path().join(SOCKET))
-            // A credential plugin may prompt on the terminal, but piped input is meant for the
-            // `cli` command.
+            // Give kubectl the standard input only if it is a terminal, where a credential plugin
+            // may prompt. Piped input is meant for the `cli` command.
             .stdin(if stdin().is_terminal() { Stdio::inherit() } else { Stdio::null() })
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -117,7 +121,8 @@ impl Relay {
     }
 }
 
-/// Reads the available text. It does not wait for a line end, because a prompt has none.
+/// Reads whatever text kubectl has written to the pipe. It does not wait for a line end, because a
+/// login prompt has none.
 async fn next_text(pipe: &mut (impl AsyncRead + Unpin)) -> Option<String> {
     let mut bytes = Vec::with_capacity(64 << 10);
     let length = pipe.read_buf(&mut bytes).await.ok()?;

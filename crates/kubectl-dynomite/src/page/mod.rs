@@ -1,7 +1,8 @@
-//! `ui`: serves the view as a live page on loopback.
+//! Implements `ui`, which serves the ring's status and metrics as a live web page on the loopback
+//! address.
 //!
-//! One loop reads the cluster, and HTTP requests only get its last result. So no request, whoever
-//! sends it, can cause an API call with the user's credentials.
+//! One loop polls the cluster, and HTTP requests only get that loop's last result. So no HTTP
+//! request, whoever sends it, can cause an API call with the user's credentials.
 
 use std::collections::VecDeque;
 use std::net::Ipv4Addr;
@@ -23,7 +24,7 @@ use crate::scrape::{self, Scrapes, Traffic};
 use crate::view::View;
 
 const INTERVAL: Duration = Duration::from_secs(2);
-/// How many points the charts have: about five minutes.
+/// How many samples the page's charts show. They cover about five minutes.
 const HISTORY: usize = 150;
 /// The Content Security Policy. The page loads nothing from other origins, and the browser refuses
 /// to turn any text into markup.
@@ -34,7 +35,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
 struct Picture {
     view: Option<View>,
     history: VecDeque<(Timestamp, Traffic)>,
-    /// Why the view is outdated.
+    /// The error of the last poll, if it has failed. `view` is then outdated.
     error: Option<String>,
 }
 
@@ -106,8 +107,9 @@ async fn answer(State(picture): State<watch::Receiver<Picture>>, request: Reques
     (headers, content).into_response()
 }
 
-/// Rejects cross-site requests. Another site can make a browser call loopback, even under that
-/// site's own host name (DNS rebinding). Any port is allowed, because an SSH tunnel may change it.
+/// Whether a request comes from the plugin's own page, and not from another web site. Another site
+/// can make a browser call the loopback address, even under that site's own host name (DNS
+/// rebinding). Any port is allowed, because an SSH tunnel may change it.
 fn is_from_own_page(headers: &HeaderMap) -> bool {
     let get = |name: &str| headers.get(name).map(|it| it.to_str().unwrap_or_default());
     let host = get("host").unwrap_or_default();

@@ -1,4 +1,5 @@
-//! The commands that change a ring: what they write, when they refuse, and what they wait for.
+//! Tests the commands that change a ring: what they write, when they refuse, and what they wait
+//! for.
 
 use serde_json::{Value, json};
 
@@ -186,7 +187,8 @@ fn hibernation_needs_persistence_and_a_definition_with_the_field() {
     assert_eq!(server.writes().len(), 1);
 }
 
-/// A ring that follows dc2 in epoch 3, with a stale spec.
+/// A mock API server with a ring whose status says that it follows the home dc2. Its spec is stale,
+/// and still names dc1 as the home.
 fn follower(is_reachable: bool) -> Server {
     let server = Server::healthy();
     server.put(RING, &json!({

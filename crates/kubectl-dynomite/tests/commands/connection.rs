@@ -1,4 +1,5 @@
-//! The ways to reach a cluster, with the real kubectl of `KUBECTL_PATH` or of the `PATH`.
+//! Tests the ways in which the plugin reaches a cluster. The tests use a real kubectl, from
+//! `KUBECTL_PATH` or the `PATH`.
 
 use std::fs;
 use std::io::{ErrorKind, Read as _};

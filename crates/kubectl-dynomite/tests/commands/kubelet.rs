@@ -1,4 +1,4 @@
-//! The kubelet's side of a port forward, with a pod that answers one request.
+//! Mocks the kubelet's side of a port forward, with a pod that answers one request.
 
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};

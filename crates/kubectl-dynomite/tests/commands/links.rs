@@ -1,4 +1,4 @@
-//! `join`, with each ring on its own API server.
+//! Tests `kubectl dynomite join`, with each ring on its own mock API server.
 
 use serde_json::{Value, json};
 
@@ -8,7 +8,8 @@ const JOIN: &str = "join ring --to ring --to-context near --no-wait --yes";
 const LINK: &str = "secrets/ring-link";
 const COPY: &str = "secrets/ring-link-to-dc1";
 
-/// The servers of the home and of the joining ring, whose kubeconfig knows both.
+/// The mock API servers of the home and of the joining ring. The joining ring's kubeconfig has a
+/// context for each.
 fn regions() -> [Server; 2] {
     let regions = ["dc1", "dc2"].map(|name| {
         let server = Server::healthy();
@@ -119,7 +120,7 @@ fn an_older_store_is_named_before_it_joins() {
     }
 }
 
-/// Both rings after a join.
+/// The mock API servers of the home and of the following ring, after `join` has linked them.
 fn linked() -> [Server; 2] {
     let regions = regions();
     regions[1].expect(JOIN, 0, "Requested the link");

@@ -1,5 +1,6 @@
-//! Tests the plugin against recorded objects. The cluster tests of the module `plugin` record those
-//! objects, and test the commands that need real stores.
+//! Tests the plugin against a mock API server with Kubernetes objects that were recorded from a
+//! real cluster. The module `plugin` of the tests on a real cluster records those objects, and
+//! tests the commands that need real stores.
 
 mod changes;
 mod connection;

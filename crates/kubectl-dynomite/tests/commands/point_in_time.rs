@@ -1,4 +1,5 @@
-//! `writes`, `restore --time` and `restore --keys`, with a script in place of `kubectl exec`.
+//! Tests `writes`, `restore --time` and `restore --keys`, with a shell script in place of `kubectl
+//! exec`.
 
 use serde_json::{Value, json};
 
@@ -6,7 +7,8 @@ use crate::server::{RING, Server};
 
 const TIME: &str = "2020-11-20T17:03:12.999Z";
 
-/// Records each line that it gets, and answers it with the next prepared line.
+/// A shell script that stands in for a sidecar behind `kubectl exec`. It records each line of
+/// input, and answers it with the next prepared line.
 const EXEC: &str = r#"echo "$@" > asked
 while read -r line; do
   printf '%s\n' "$line" >> asked

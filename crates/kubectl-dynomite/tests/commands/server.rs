@@ -1,4 +1,5 @@
-//! An API server on loopback that holds recorded objects, and the plugin pointed at it.
+//! Provides a mock Kubernetes API server on loopback that serves recorded objects, and runs the
+//! plugin against it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -18,12 +19,12 @@ use tempfile::TempDir;
 
 pub const PROGRAM: &str = env!("CARGO_BIN_EXE_kubectl-dynomite");
 pub const RING: &str = "dynomiteclusters/ring";
-/// The latency of a call to a node. Querying 48 nodes one after the other would take more than two
-/// seconds.
+/// The simulated latency of each request to a node. It shows whether the plugin queries nodes in
+/// parallel, because 48 nodes in sequence would take more than two seconds.
 const NODE_DELAY: Duration = Duration::from_millis(50);
 
-/// Objects by their path within the namespace. A string is served as text, a number is the code of an
-/// error, and null never answers.
+/// What the mock server answers, by URL path within the namespace. A JSON string is served as plain
+/// text, and a number as that HTTP error code. For null, the server never answers.
 pub type Objects = BTreeMap<String, Value>;
 
 struct Cluster {
@@ -31,7 +32,7 @@ struct Cluster {
     writes: Vec<Value>,
     /// The method, address and headers of each request.
     requests: Vec<String>,
-    /// What the operator does after a write.
+    /// A stand-in for the operator, which changes the objects after each write request.
     operator: fn(&mut Objects),
 }
 
@@ -154,8 +155,8 @@ impl Server {
         self.cluster.lock().unwrap().operator = operator;
     }
 
-    /// The plugin's command. kubectl is deliberately not on its `PATH`, because starting it would
-    /// take most of the tests' time.
+    /// Builds the command that runs the plugin. kubectl is deliberately not on the command's
+    /// `PATH`, because starting kubectl would take most of the tests' time.
     pub fn command(&self, program: impl AsRef<Path>, words: &str) -> Command {
         let mut command = Command::new(program.as_ref());
         command

@@ -1,4 +1,5 @@
-//! TLS in front of the API server, because kubectl sends credentials only over TLS.
+//! Puts a TLS proxy in front of the mock API server, because kubectl sends credentials only over
+//! TLS.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,8 +14,8 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::server::{Server, recorded};
 
-/// Starts a TLS front that requires the recorded client certificate. Writes its own certificate,
-/// for the name `api`, to `ca.pem`.
+/// Starts a TLS proxy for `server` that accepts only the recorded client certificate. Writes the
+/// proxy's own certificate, for the name `api`, to `ca.pem`.
 pub fn front(server: &Server) -> SocketAddr {
     let own = rcgen::generate_simple_self_signed(["api".to_owned()]).unwrap();
     std::fs::write(server.file("ca.pem"), own.cert.pem()).unwrap();
@@ -45,7 +46,8 @@ pub fn front(server: &Server) -> SocketAddr {
     front
 }
 
-/// Compares only bytes, because rustls cannot parse a certificate of version 1.
+/// Accepts only the recorded client certificate. It compares the raw bytes, because rustls cannot
+/// parse an X.509 certificate of version 1.
 #[derive(Debug)]
 struct RecordedClient;
 

@@ -1,4 +1,4 @@
-//! The commands that only read.
+//! Tests the plugin's read-only commands, such as `status`.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::server::{PROGRAM, RING, Server, metrics_path, nodes, object, recorded};
 
-/// A command that runs until this is dropped.
+/// A running process of the plugin. It is killed when this value is dropped.
 pub struct Running(Child, BufReader<ChildStdout>);
 
 impl Running {
@@ -173,7 +173,7 @@ fn status_of_48_nodes_takes_less_than_a_second() {
         println!("status took {:?}", start.elapsed());
         start.elapsed() < Duration::from_secs(1)
     };
-    // Other tests share the CPUs, so one quick run out of 20 suffices.
+    // Accept one quick run out of 20, because other tests share the CPUs and may slow down any run.
     assert!((0..20).any(is_quick));
 }
 

@@ -30,17 +30,19 @@ const BUFFER_KIB: &str = "131072";
 const FILE_HEADER: usize = 24;
 /// The length of the header before each packet.
 const PACKET_HEADER: usize = 16;
-/// tcpdump discards buffered packets when it exits. So at the end each node sends this marker to
-/// its own loopback, and tcpdump is stopped only after it has captured the marker.
+/// The payload of the UDP packet that each node sends to its own loopback at the end of a capture.
+/// tcpdump is stopped only after it has captured this packet, because it discards buffered packets
+/// when it exits.
 const END_MARK: &str = "end of the capture";
 const END_PORT: u16 = 9;
-/// How long the end mark may take to arrive.
+/// How long tcpdump may take to capture the [`END_MARK`] packet.
 const END_MARK_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The file that all nodes' packets go to.
 struct MergedFile<W = BufWriter<File>> {
     writer: W,
-    /// Every tcpdump writes the same header, and the file needs it once.
+    /// Whether the pcap header has been written. Every tcpdump sends the same header, and the file
+    /// needs it only once.
     has_header: bool,
 }
 
@@ -91,15 +93,16 @@ struct Recorder {
 }
 
 impl Recorder {
-    /// Starts tcpdump on `node`, and returns once it is listening. When the end mark arrives, the
-    /// number of captured packets is sent to `ended`.
+    /// Starts tcpdump on `node`, and returns once it is listening. When the packet that marks the
+    /// end of the capture arrives, the number of captured packets is sent to `ended`.
     fn start(
         cluster: &RunningCluster,
         node: Node,
         file: &Arc<Mutex<MergedFile>>,
         ended: Sender<Result<u64>>,
     ) -> Result<Self> {
-        // A packet between two pods is recorded once, on the sender's node.
+        // Capture a packet between two pods only on the sender's node, so that it is not recorded
+        // twice.
         let filter = format!(
             "(inbound and src net {own}) \
              or (outbound and dst net {own} and (src host {gateway} or not src net {all})) \
@@ -156,7 +159,8 @@ impl Drop for Recorder {
     }
 }
 
-/// Appends the packets before the end mark to `file`, and returns their number.
+/// Appends packets to `file` until the packet that marks the end of the capture arrives. Returns
+/// the number of packets appended.
 fn copy_packets(from: &mut impl Read, file: &Mutex<MergedFile<impl Write>>) -> Result<u64> {
     let lock = || file.lock().unwrap_or_else(PoisonError::into_inner);
     let mut header = [0; FILE_HEADER];

@@ -1,4 +1,5 @@
-//! The cluster's control groups (cgroups): they track its processes and set its CPU share.
+//! Manages the test cluster's control groups (cgroups), which track its processes and set its CPU
+//! share.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,22 +11,22 @@ use rustix::process::{Pid, Signal, kill_process};
 
 /// How long killed processes and their cgroups may take to disappear.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
-/// The polling interval.
+/// How often to check whether the processes and cgroups have disappeared.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The file that holds a group's CPU share, and its default value, for cgroup v1 and v2.
+/// The file that holds a cgroup's CPU share, and its default value, for cgroup v1 and v2.
 const SHARES: [(&str, u32); 2] = [("cpu.shares", 1024), ("cpu.weight", 100)];
 
-/// The cluster's CPU weight relative to other programs. It gets more because cluster tests have
-/// time limits, and builds do not. An even higher weight would starve the tests' own clients, which
-/// run outside the cluster's group.
+/// The cluster's CPU weight relative to other programs. The cluster gets more because its tests
+/// have time limits, and builds do not. An even higher weight would starve the tests' own clients,
+/// which run outside the cluster's cgroup.
 pub(super) const CLUSTER_WEIGHT: u32 = 3;
-/// The control plane gets as much CPU weight as all nodes together, because a real control plane
-/// has its own machines. A kubelet reports its pods' status one by one, so a slow API server delays
-/// the publication of each pod's address.
+/// The control plane's CPU weight. It equals that of all nodes together, because a real control
+/// plane has its own machines. A slow API server would delay the publication of each pod's address,
+/// because a kubelet reports its pods' status one by one.
 pub(super) const CONTROL_PLANE_WEIGHT: u32 = 3;
-/// On a machine with two CPUs, this gives a node's system programs the same CPU weight as all its
-/// pods.
+/// The CPU weight of a node's system programs, such as containerd and the kubelet. On a machine
+/// with two CPUs, it equals the weight of all the node's pods.
 pub(super) const NODE_SYSTEM_WEIGHT: u32 = 2;
 
 /// Where this machine's cgroup hierarchies are mounted: one per controller (v1), or a single
@@ -33,8 +34,8 @@ pub(super) const NODE_SYSTEM_WEIGHT: u32 = 2;
 pub(super) struct Hierarchies {
     roots: Vec<PathBuf>,
     unified: bool,
-    /// The unified hierarchy of a hybrid layout. It has no controllers, but runc creates
-    /// groups there, which must be removed.
+    /// The cgroup v2 hierarchy of a machine that also has v1 hierarchies. It has no controllers,
+    /// but runc creates cgroups in it, and the cleanup must remove those too.
     bystander: Option<PathBuf>,
 }
 
@@ -77,7 +78,7 @@ impl Hierarchies {
         }
     }
 
-    /// Creates `group` in every hierarchy, ready to hold processes and child groups.
+    /// Creates the cgroup `group` in every hierarchy, ready to hold processes and child cgroups.
     pub(super) fn create(&self, group: &str) -> Result<()> {
         for root in &self.roots {
             let mut directory = root.clone();
@@ -95,8 +96,8 @@ impl Hierarchies {
         Ok(())
     }
 
-    /// Gives `group` `weight` times the default CPU share. Errors are ignored, because only speed
-    /// depends on this.
+    /// Gives the cgroup `group` `weight` times the default CPU share. Errors are ignored, because
+    /// only speed depends on this.
     pub(super) fn weigh(&self, group: &str, weight: u32) {
         for root in &self.roots {
             for (file, default) in SHARES {
@@ -108,8 +109,8 @@ impl Hierarchies {
         }
     }
 
-    /// Gives `group` the lowest CPU priority: the minimum weight and, if the kernel supports it,
-    /// idle scheduling, so that other groups preempt it at once.
+    /// Gives the cgroup `group` the minimum CPU weight. Also enables idle scheduling if the kernel
+    /// supports it, so that other cgroups preempt this one at once.
     pub(super) fn make_idle(&self, group: &str) {
         for root in &self.roots {
             for (file, value) in [("cpu.shares", "2"), ("cpu.weight", "1"), ("cpu.idle", "1")] {
@@ -120,18 +121,19 @@ impl Hierarchies {
         }
     }
 
-    /// The `cgroup.procs` file that a process must be written into to get the CPU weight of
-    /// `group`.
+    /// The `cgroup.procs` file into which a process id must be written, so that the process gets
+    /// the CPU weight of the cgroup `group`.
     pub(super) fn processors_entrance(&self, group: &str) -> Option<PathBuf> {
         let mut directories = self.roots.iter().map(|root| root.join(group));
         let has_share = |it: &PathBuf| SHARES.iter().any(|(file, _)| it.join(file).is_file());
         Some(directories.find(has_share)?.join("cgroup.procs"))
     }
 
-    /// Moves a process, and so its future children, into `group`. There [`Self::members`] finds
-    /// them, and the group's CPU weight applies.
+    /// Moves a process, and so its future children, into the cgroup `group`. [`Self::members`] then
+    /// finds these processes, and the cgroup's CPU weight applies to them.
     pub(super) fn enter(&self, group: &str, pid: u32) -> Result<()> {
-        // In cgroup v1 the CPU controller has a separate hierarchy, so the process must join both.
+        // Join both the CPU hierarchy and the hierarchy that tracks processes, because in cgroup v1
+        // they are separate.
         let tracking = self.tracking().join(group).join("cgroup.procs");
         for procs in self
             .processors_entrance(group)
@@ -144,7 +146,8 @@ impl Hierarchies {
         Ok(())
     }
 
-    /// Kills every process in `group` and below, and waits until none is left.
+    /// Kills every process in the cgroup `group` and its child cgroups, and waits until none is
+    /// left.
     pub(super) fn kill(&self, group: &str) -> Result<()> {
         let begun = Instant::now();
         loop {
@@ -156,15 +159,15 @@ impl Hierarchies {
                 bail!("processes {members:?} of {group} do not end");
             }
             for pid in members.into_iter().filter_map(Pid::from_raw) {
-                // The process may have exited already.
+                // Ignore errors, because the process may have exited already.
                 let _ = kill_process(pid, Signal::KILL);
             }
             thread::sleep(POLL_INTERVAL);
         }
     }
 
-    /// Removes `group` and its child groups from every hierarchy, the deepest first. Their
-    /// processes must have exited.
+    /// Removes the cgroup `group` and its child cgroups from every hierarchy, the deepest first.
+    /// Their processes must have exited.
     pub(super) fn remove(&self, group: &str) -> Result<()> {
         for root in self.everywhere() {
             let mut directories = below(&root.join(group));
@@ -184,8 +187,8 @@ impl Hierarchies {
         self.roots.iter().chain(&self.bystander)
     }
 
-    /// The ids of the processes in `group` and its child groups, as seen from this process' PID
-    /// namespace.
+    /// The ids of the processes in the cgroup `group` and its child cgroups, as seen from this
+    /// process' PID namespace.
     pub(super) fn members(&self, group: &str) -> Vec<i32> {
         below(&self.tracking().join(group))
             .iter()
@@ -193,14 +196,15 @@ impl Hierarchies {
             .flat_map(|text| {
                 text.lines()
                     .filter_map(|line| line.parse().ok())
-                    // The kernel lists a process of another PID namespace as zero.
+                    // Skip the id 0, which the kernel lists for a process of another PID namespace.
                     .filter(|pid| *pid > 0)
                     .collect::<Vec<i32>>()
             })
             .collect()
     }
 
-    /// The hierarchy that tracks membership. It limits nothing by default.
+    /// The cgroup hierarchy that is used to find the cluster's processes. It prefers the `pids`
+    /// hierarchy, which limits nothing by default.
     fn tracking(&self) -> &Path {
         self.roots
             .iter()
@@ -230,8 +234,8 @@ fn below(directory: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Removes a group, with retries: the kernel keeps a group busy for a moment after its last process
-/// has exited.
+/// Removes a cgroup. It retries, because the kernel keeps a cgroup busy for a moment after its last
+/// process has exited.
 fn remove_when_idle(directory: &Path) -> Result<()> {
     let begun = Instant::now();
     loop {
@@ -246,8 +250,8 @@ fn remove_when_idle(directory: &Path) -> Result<()> {
     }
 }
 
-/// Enables the controllers for child groups one at a time, because some may be
-/// unavailable.
+/// Enables all controllers for the children of a cgroup. It enables them one at a time, because
+/// some may be unavailable.
 fn delegate(directory: &Path) {
     let Ok(controllers) = fs::read_to_string(directory.join("cgroup.controllers")) else {
         return;
@@ -260,8 +264,8 @@ fn delegate(directory: &Path) {
     }
 }
 
-/// Copies the parent's CPUs and memory nodes. In cgroup v1 a new cpuset group has neither, and
-/// accepts no process until they are set.
+/// Copies the CPUs and memory nodes of the parent cgroup to a new cgroup. In cgroup v1, a new
+/// cpuset has neither, and accepts no process until they are set.
 fn inherit_cpus(above: &Path, directory: &Path) -> Result<()> {
     for file in ["cpuset.cpus", "cpuset.mems"] {
         let (from, to) = (above.join(file), directory.join(file));

@@ -1,5 +1,6 @@
-//! The control socket of a running cluster. A request is one line; the answer ends when
-//! the connection closes.
+//! Implements both ends of the Unix socket through which commands control a running test cluster,
+//! for example to inject faults. A request is one line, and the answer ends when the connection
+//! closes.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -11,7 +12,7 @@ use anyhow::{Context, Result, bail};
 use super::locations::{Layout, Node};
 use super::startup::Running;
 
-/// Longest line that is read from a caller.
+/// The maximum length of a request line, in bytes.
 const REQUEST_LIMIT: u64 = 256;
 /// The timeout for an answer. It is long because a request may have to wait for processes to exit.
 const ANSWER_TIMEOUT: Duration = Duration::from_mins(1);
@@ -29,7 +30,7 @@ pub enum NodeAction {
     Start,
 }
 
-/// An action on a component.
+/// An action on one program of the cluster, such as the scheduler or a kubelet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum ComponentAction {
     /// Kills the component without restarting it.

@@ -1,4 +1,5 @@
-//! The control plane: certificates, etcd, API server, controllers, scheduler, volumes.
+//! Sets up the test cluster's control plane: its certificates, etcd, the API server, the controller
+//! manager, the scheduler and the volume provisioner.
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -14,7 +15,8 @@ use crate::workspace;
 
 const AUDIT_POLICY: &str = include_str!("../../config/audit-policy.yaml");
 
-/// The name of the volume provisioner, both as a component and as a client of the API server.
+/// The name of the volume provisioner, both as a supervised process and as a client of the API
+/// server.
 pub(super) const VOLUMES: &str = "local-volumes";
 pub(super) const API_SERVER: &str = "kube-apiserver";
 
@@ -107,7 +109,7 @@ fn issue_clients(authority: &Authority, layout: &Layout) -> Result<()> {
     Ok(())
 }
 
-/// etcd and the API server, which must start first.
+/// Describes how to run etcd and the API server, which must start before the other programs.
 pub(super) fn api(layout: &Layout, programs: &Programs) -> Result<[Component; 2]> {
     let policy = layout.pki().join("audit-policy.yaml");
     fs::write(&policy, AUDIT_POLICY)?;
@@ -147,11 +149,12 @@ pub(super) fn api(layout: &Layout, programs: &Programs) -> Result<[Component; 2]
         ("kubelet-client-certificate", &format!("{pki}/admin.crt")),
         ("kubelet-client-key", &format!("{pki}/admin.key")),
         ("kubelet-certificate-authority", &format!("{pki}/ca.crt")),
-        // Node names are not in DNS, so `kubectl logs` and `kubectl exec` would fail without this.
+        // Make the API server reach kubelets by IP address. Node names are not in DNS, so `kubectl
+        // logs` and `kubectl exec` would fail otherwise.
         ("kubelet-preferred-address-types", "InternalIP"),
         ("allow-privileged", "true"),
-        // API Priority and Fairness adds latency to every request, and no client here floods the
-        // server.
+        // Turn off API Priority and Fairness, because it adds latency to every request, and no
+        // client here floods the server.
         ("enable-priority-and-fairness", "false"),
         ("profiling", "false"),
         ("audit-policy-file", &policy.display().to_string()),
@@ -165,7 +168,7 @@ pub(super) fn api(layout: &Layout, programs: &Programs) -> Result<[Component; 2]
     ])
 }
 
-/// The controller manager and the scheduler.
+/// Describes how to run the controller manager and the scheduler.
 pub(super) fn controllers(layout: &Layout, programs: &Programs) -> Vec<Component> {
     let pki = layout.pki().display().to_string();
     let controller = |name: &str, more: &[(&str, &str)]| {
@@ -179,8 +182,8 @@ pub(super) fn controllers(layout: &Layout, programs: &Programs) -> Vec<Component
             "kube-controller-manager",
             &[
                 ("cluster-cidr", &layout.family().pods()),
-                // Everything here reads EndpointSlices, so maintaining the older Endpoints would
-                // only cost time.
+                // Disable the controller for the older Endpoints to save CPU time. Everything here
+                // reads EndpointSlices.
                 ("controllers", "*,-endpoints-controller"),
                 ("allocate-node-cidrs", "false"),
                 ("root-ca-file", &format!("{pki}/ca.crt")),
@@ -191,8 +194,8 @@ pub(super) fn controllers(layout: &Layout, programs: &Programs) -> Vec<Component
                 ("use-service-account-credentials", "true"),
                 ("service-cluster-ip-range", &layout.family().services()),
                 ("leader-elect", "false"),
-                // With this and the kubelet's short lease, a dead node is noticed in 16 s instead
-                // of 50 s.
+                // Shorten the grace period. Together with the kubelet's short lease, it lets
+                // Kubernetes notice a dead node in 16 s instead of 50 s.
                 ("node-monitor-grace-period", "16s"),
                 ("node-monitor-period", "2s"),
                 ("kube-api-qps", "200"),
@@ -207,7 +210,7 @@ pub(super) fn controllers(layout: &Layout, programs: &Programs) -> Vec<Component
     ]
 }
 
-/// The volume provisioner: a subcommand of this program.
+/// Describes how to run the volume provisioner, which is a subcommand of this program.
 pub(super) fn volumes(layout: &Layout) -> Result<Component> {
     let arguments = ["cluster", "--name", layout.name(), "volumes"].map(str::to_owned);
     let program = workspace::this_program()?;
@@ -225,7 +228,7 @@ fn component(layout: &Layout, name: &str, program: PathBuf, arguments: Vec<Strin
     }
 }
 
-/// The control plane's control group. The nodes have separate groups.
+/// The name of the control plane's cgroup. The nodes have separate cgroups.
 pub(super) fn group(layout: &Layout) -> String {
     format!("{}/control-plane", layout.cgroup())
 }

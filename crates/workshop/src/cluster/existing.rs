@@ -1,5 +1,5 @@
-//! An existing cluster that the user specifies explicitly. kubectl's current context is never used
-//! by default.
+//! Connects to an existing cluster that the user specifies explicitly. It never falls back to
+//! kubectl's current context.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -1,5 +1,6 @@
-//! Starts and stops the embedded cluster from outside. One process, the holder, owns the cluster's
-//! Linux namespaces, and killing the holder kills every process in them.
+//! Starts and stops the embedded cluster, a Kubernetes cluster that runs in Linux namespaces on
+//! this machine. One process, the *holder*, owns those namespaces, and killing the holder kills
+//! every process in them.
 //!
 //! ```text
 //!  down -> clean -> spawn holder -> follow its progress -> up
@@ -27,7 +28,7 @@ use super::{prerequisites, supervisor, system_images};
 use crate::stage::Stages;
 use crate::{filesystem, workspace};
 
-/// The polling interval.
+/// How often to check the progress of a start, or whether a killed process has exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The timeout for the whole start, across all its stages.
 const START_TIMEOUT: Duration = Duration::from_mins(6);
@@ -51,7 +52,8 @@ pub(super) fn up(layout: &Layout, release: KubernetesRelease, stages: &mut Stage
     let mut holder = spawn(layout, release)?;
     let result = follow(layout, &mut holder, stages);
     if result.is_err() {
-        // The logs stay for diagnosis; the next start removes them.
+        // Kill the cluster's processes, but keep its logs for diagnosis. The next start removes
+        // them.
         holder.kill()?;
         holder.wait()?;
         Hierarchies::find()?.kill(&layout.cgroup())?;
@@ -103,11 +105,12 @@ fn lock(layout: &Layout) -> Result<File> {
     Ok(file)
 }
 
-/// Starts the holder, detached from the terminal and from this process.
+/// Starts the *holder*, the process that owns the cluster's Linux namespaces. It is detached from
+/// the terminal and from this process.
 fn spawn(layout: &Layout, release: KubernetesRelease) -> Result<Child> {
     fs::create_dir_all(layout.logs())?;
-    // The API server's port is opened here, on the host's loopback. The cluster inherits the
-    // socket, and accepts connections on it from inside its own network namespace.
+    // Open the API server's port here, so that it is on the host's loopback. The cluster inherits
+    // the socket, and accepts connections on it from inside its own network namespace.
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     let log = File::create(layout.logs().join("holder.log"))?;
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -142,14 +145,15 @@ fn spawn(layout: &Layout, release: KubernetesRelease) -> Result<Child> {
     Ok(child)
 }
 
-/// Prints each stage of the start as the holder reports it, until the cluster is up.
+/// Prints each stage of the start as the cluster's process (`holder`) reports it, until the cluster
+/// is up.
 fn follow(layout: &Layout, holder: &mut Child, stages: &mut Stages) -> Result<()> {
     let begun = Instant::now();
     let mut seen = 0;
     let mut next = || -> Result<(String, String)> {
         loop {
             let text = fs::read_to_string(layout.progress()).unwrap_or_default();
-            // A line without a newline is still being written.
+            // Ignore a last line without a newline, because it is still being written.
             let complete = text.rfind('\n').map_or("", |end| &text[..end]);
             if let Some(line) = complete.lines().nth(seen) {
                 seen += 1;
@@ -190,8 +194,9 @@ fn clean(layout: &Layout) -> Result<()> {
     if let Some(pid) = holder(layout) {
         end(pid)?;
     }
-    // The processes in a killed holder's namespaces exit only a moment later, and an interrupted
-    // start may have left processes that no PID file lists. Killing the control group covers both.
+    // Also kill everything in the cluster's cgroup. The processes in the cluster's namespaces exit
+    // only a moment after the namespaces' owner, and an interrupted start may have left processes
+    // that no PID file lists.
     let hierarchies = Hierarchies::find()?;
     hierarchies.kill(&layout.cgroup())?;
     hierarchies.remove(&layout.cgroup())?;
@@ -212,7 +217,8 @@ fn has_leftovers(layout: &Layout) -> Result<bool> {
     Ok(layout.state().exists() || Hierarchies::find()?.exists(&layout.cgroup()))
 }
 
-/// Kills the holder, and waits until process 1 of its PID namespace has exited too.
+/// Kills the process that owns the cluster's namespaces, and waits until process 1 of the cluster's
+/// PID namespace has exited too.
 fn end(pid: u32) -> Result<()> {
     let first = child_of(pid);
     for pid in std::iter::once(pid).chain(first) {
@@ -233,7 +239,8 @@ fn end(pid: u32) -> Result<()> {
     Ok(())
 }
 
-/// The holder's process id, if that process is alive and the id has not been reused.
+/// The id of the process that owns the cluster's namespaces (the *holder*), if that process is
+/// alive and the id has not been reused.
 fn holder(layout: &Layout) -> Option<u32> {
     let text = fs::read_to_string(layout.holder()).ok()?;
     let (pid, when) = text.split_once(' ')?;
@@ -255,12 +262,14 @@ fn began(pid: u32) -> Option<u64> {
     stat(pid)?.get(19)?.parse().ok()
 }
 
-/// A zombie counts as dead: its parent has just not reaped it yet.
+/// Whether the process is running. A zombie counts as dead, because it only waits for its parent to
+/// reap it.
 fn is_alive(pid: u32) -> bool {
     stat(pid).is_some_and(|fields| !matches!(fields.first().map(String::as_str), Some("Z" | "X")))
 }
 
-/// Returns the holder's only child, which is process 1 of the cluster.
+/// Returns a child of `parent`. The process that owns the cluster's namespaces has only one child,
+/// which is process 1 of the cluster.
 fn child_of(parent: u32) -> Option<u32> {
     fs::read_dir("/proc")
         .ok()?

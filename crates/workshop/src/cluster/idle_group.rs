@@ -1,4 +1,5 @@
-//! A control group for background work, which gets only the CPU time that clusters leave unused.
+//! Provides a cgroup for background work, which gets only the CPU time that test clusters leave
+//! unused.
 //!
 //! `nice` is not enough, because it ranks a process only within its own session or control group.
 
@@ -8,11 +9,11 @@ use super::cgroups::Hierarchies;
 
 const NAME: &str = "dynomite-idle";
 
-/// A guard: the control group exists until this value is dropped.
+/// A guard for the low-priority cgroup, which exists until this value is dropped.
 pub struct IdleGroup(Hierarchies);
 
 impl IdleGroup {
-    /// Creates the group, which requires root.
+    /// Creates the cgroup. Returns `None` if that fails, for example without root.
     pub fn create() -> Option<Self> {
         let hierarchies = Hierarchies::find().ok()?;
         hierarchies.create(NAME).ok()?;
@@ -20,7 +21,8 @@ impl IdleGroup {
         Some(Self(hierarchies))
     }
 
-    /// Returns the file into which a process writes its id to join the group, if the group exists.
+    /// Returns the file into which a process writes its id to join the cgroup, if the cgroup
+    /// exists.
     pub fn entrance() -> Option<PathBuf> {
         Hierarchies::find().ok()?.processors_entrance(NAME)
     }
@@ -28,7 +30,7 @@ impl IdleGroup {
 
 impl Drop for IdleGroup {
     fn drop(&mut self) {
-        // This fails if another run still uses the group, which is fine.
+        // Ignore errors, because the removal fails if another run still uses the cgroup.
         let _ = self.0.remove(NAME);
     }
 }

@@ -1,5 +1,5 @@
-//! The addresses of the embedded cluster. They lie in 198.18.0.0/15, which is reserved for tests,
-//! or in an IPv6 unique local range, so they do not shadow any real address.
+//! Assigns the IP addresses of the test cluster. They lie in 198.18.0.0/15, which is reserved for
+//! tests, or in an IPv6 unique local range, so they do not shadow any real address.
 
 use std::net::{IpAddr, Ipv6Addr};
 

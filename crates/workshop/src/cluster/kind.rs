@@ -1,4 +1,5 @@
-//! A cluster created by kind, for machines with Docker.
+//! Creates and deletes a test cluster with the tool kind (Kubernetes in Docker), on machines that
+//! have Docker.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -64,7 +65,8 @@ pub(super) fn exists(name: &str) -> Result<bool> {
     Ok(clusters.lines().any(|line| line == name))
 }
 
-/// Where the cluster's kubeconfig is kept; the user's own file is left alone.
+/// The path of the cluster's kubeconfig. It is a separate file, so that the user's own kubeconfig
+/// stays unchanged.
 pub(super) fn kubeconfig(name: &str) -> PathBuf {
     let kind = workspace::cache().join("kind");
     kind.join(format!("{name}.kubeconfig"))

@@ -1,5 +1,5 @@
-//! One node of the embedded cluster: its network, control groups, containerd, kubelet and
-//! kube-proxy, and how it is powered off and on.
+//! Simulates one Kubernetes node of the test cluster, with its own network namespace, cgroups,
+//! containerd, kubelet and kube-proxy. Also powers the node off and on.
 
 use std::fs;
 use std::io::Write;
@@ -26,7 +26,7 @@ const CONTAINERD: &str = include_str!("../../config/containerd.toml");
 const KUBELET: &str = include_str!("../../config/kubelet.yaml");
 const KUBE_PROXY: &str = include_str!("../../config/kube-proxy.yaml");
 
-/// Every kubelet puts its socket for device plugins here; the path is hard-coded.
+/// The hard-coded directory in which every kubelet puts its socket for device plugins.
 pub(super) const KUBELET_DIRECTORY: &str = "/var/lib/kubelet";
 /// The bridge that connects the nodes with the control plane.
 const BRIDGE: &str = "nodes";
@@ -38,7 +38,7 @@ const CONTAINERD_START_TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) struct Host {
     pub(super) layout: Layout,
     pub(super) programs: Programs,
-    /// Runs the node's components.
+    /// Runs and restarts the nodes' programs, such as containerd and the kubelet.
     pub(super) supervisor: Supervisor,
 }
 
@@ -106,8 +106,8 @@ impl Host {
             ("root-dir", &format!("{directory}/kubelet")),
             ("cert-dir", &format!("{directory}/kubelet/pki")),
             ("node-labels", &labels),
-            // Collecting a container's resource usage reads dozens of files, and only evictions
-            // need the result.
+            // Collect the containers' resource usage only once a minute. Doing so reads dozens of
+            // files per container, and only evictions need the result.
             ("housekeeping-interval", "60s"),
         ]);
         let proxy = arguments(&[("config", &format!("{directory}/kube-proxy.yaml"))]);
@@ -123,7 +123,8 @@ impl Host {
     /// once. The disk stays.
     pub(super) fn power_off(&self, node: Node) -> Result<()> {
         let prefix = format!("{}-", node.name);
-        // Unplug first: a machine without power does not close its connections.
+        // Disconnect the network before killing the processes, because a machine that loses power
+        // does not close its connections.
         if has_cable(node)? {
             set_cable(node, false)?;
         }
@@ -138,7 +139,7 @@ impl Host {
         disconnect(node)
     }
 
-    /// Describes a component that runs `program` in the network and the control group of a node.
+    /// Describes how to run `program` in the network namespace and the cgroup of a node.
     pub(super) fn component(
         &self,
         node: Node,
@@ -160,8 +161,8 @@ impl Host {
         format!("{}/{}", self.layout.cgroup(), node.name)
     }
 
-    /// The control group of containerd, its shims and the kubelet. They belong to no pod, so it is
-    /// a sibling of the pods' groups.
+    /// The name of the cgroup of a node's containerd, its shims and the kubelet. These programs
+    /// belong to no pod, so their cgroup is a sibling of the pods' cgroups.
     fn system_group(&self, node: Node) -> String {
         format!("{}/system", self.group(node))
     }
@@ -169,7 +170,8 @@ impl Host {
     fn write_configuration(&self, node: Node) -> Result<()> {
         let directory = self.layout.node(node);
         fs::create_dir_all(directory.join("cni"))?;
-        // The directory must exist before the scheduler picks this node.
+        // Create the directory for volumes now, because it must exist before the scheduler picks
+        // this node.
         fs::create_dir_all(directory.join("volumes"))?;
         let plugins =
             prerequisites::plugin_directory().context("the network plugins are missing")?;
@@ -322,7 +324,7 @@ fn ctr(socket: &Path) -> Command {
 pub(super) fn import(socket: &Path, archive: &Path) -> Result<()> {
     let import = ["--namespace", "k8s.io", "images", "import"];
     let printed = process::read(ctr(socket).args(import).arg(archive))?;
-    // ctr silently skips images of another platform.
+    // Fail if ctr has printed nothing, because it silently skips images of another platform.
     ensure!(
         !printed.trim().is_empty(),
         "{} holds no image for this machine",
@@ -337,13 +339,14 @@ fn unmount_below(directory: &Path) -> Result<()> {
     let inside: Vec<_> = mounts
         .lines()
         .filter_map(|line| line.split(' ').nth(1))
-        // The mount table escapes spaces in paths as octal numbers, but our paths contain no
-        // spaces.
+        // Compare the paths without unescaping them. The mount table escapes spaces, but our paths
+        // contain none.
         .filter(|path| Path::new(path) != directory && Path::new(path).starts_with(directory))
         .collect();
     for path in inside.into_iter().rev() {
         match unmount(path, UnmountFlags::DETACH) {
-            // Two mounts at one path may have been unmounted together.
+            // Accept a mount that is already gone, because two mounts at one path may be unmounted
+            // together.
             Ok(()) | Err(Errno::INVAL | Errno::NOENT) => {}
             Err(error) => return Err(error).with_context(|| format!("unmounting {path}")),
         }

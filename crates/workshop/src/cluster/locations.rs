@@ -1,4 +1,5 @@
-//! The paths and names of the embedded cluster.
+//! Defines the paths and names of the embedded cluster, the Kubernetes cluster that runs in Linux
+//! namespaces on this machine.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -7,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::ip_family::IpFamily;
 
-/// Holds every embedded cluster's state. On disk rather than in memory: what a pod writes to a
+/// The directory with the state of all such clusters. It is on disk, because what a pod writes to a
 /// volume in memory would count against that pod's memory limit.
 const STATE: &str = "/var/lib/dynomite-cluster";
 
@@ -69,13 +70,13 @@ impl Node {
         format!("ve{}", self.index)
     }
 
-    /// Its network namespace, as seen inside the cluster.
+    /// The path of the node's network namespace, as seen inside the cluster.
     pub(super) fn namespace(self) -> PathBuf {
         Path::new("/run/netns").join(self.name)
     }
 }
 
-/// The files of one embedded cluster.
+/// The paths of one cluster's files, and the names that derive from the cluster's name.
 #[derive(Clone, Debug)]
 pub(super) struct Layout {
     name: String,
@@ -98,8 +99,8 @@ impl Layout {
         })
     }
 
-    /// Sets the IP family. It is needed only to start a cluster, and by the processes inside the
-    /// cluster.
+    /// Sets whether the cluster uses IPv4 or IPv6. Only the command that starts a cluster and the
+    /// processes inside the cluster need to set it.
     pub(super) fn with_family(self, family: IpFamily) -> Self {
         Self { family, ..self }
     }
@@ -123,7 +124,8 @@ impl Layout {
         Path::new(STATE).join(format!("{}.lock", self.name))
     }
 
-    /// The file with the holder's process id and start time.
+    /// The file with the id and the start time of the process that owns the cluster's Linux
+    /// namespaces.
     pub(super) fn holder(&self) -> PathBuf {
         self.state().join("holder")
     }
@@ -138,17 +140,17 @@ impl Layout {
         self.state().join("control.sock")
     }
 
-    /// The user's kubeconfig.
+    /// The kubeconfig with which the user reaches this cluster.
     pub(super) fn kubeconfig(&self) -> PathBuf {
         self.state().join("kubeconfig")
     }
 
-    /// Certificates, keys, and the components' kubeconfigs.
+    /// The directory with certificates, keys, and the kubeconfigs of the Kubernetes components.
     pub(super) fn pki(&self) -> PathBuf {
         self.state().join("pki")
     }
 
-    /// One log per component.
+    /// The directory with one log file for each program of the cluster.
     pub(super) fn logs(&self) -> PathBuf {
         self.state().join("logs")
     }
@@ -158,7 +160,7 @@ impl Layout {
         self.logs().join("audit.log")
     }
 
-    /// One directory per node.
+    /// The directory that has a subdirectory for each node.
     pub(super) fn nodes(&self) -> PathBuf {
         self.state().join("nodes")
     }
@@ -176,7 +178,7 @@ impl Layout {
         self.state().join("resolv.conf")
     }
 
-    /// The control group of the whole cluster, relative to each hierarchy.
+    /// The name of the whole cluster's cgroup, relative to the root of each cgroup hierarchy.
     pub(super) fn cgroup(&self) -> String {
         format!("dynomite-{}", self.name)
     }

@@ -1,4 +1,4 @@
-//! The cluster's certificates, and the kubeconfigs that embed them.
+//! Creates the test cluster's certificates, and the kubeconfigs that embed them.
 
 use std::fs;
 use std::net::IpAddr;
@@ -23,9 +23,9 @@ pub(super) struct Authority {
 
 #[derive(Default)]
 pub(super) struct Subject<'a> {
-    /// The user, for Kubernetes.
+    /// The certificate's CN, which Kubernetes uses as the user name.
     pub(super) common_name: &'a str,
-    /// The group, for Kubernetes.
+    /// The certificate's organisation, which Kubernetes uses as the user's RBAC group.
     pub(super) organization: Option<&'a str>,
     /// The DNS names of a server certificate. Empty for a client.
     pub(super) names: &'a [&'a str],
@@ -84,7 +84,8 @@ impl Authority {
         Ok(())
     }
 
-    /// Writes `NAME.key` and `NAME.pub`, with which the API server signs pods' tokens.
+    /// Writes `NAME.key` and `NAME.pub`, the key pair with which the API server signs service
+    /// account tokens.
     pub(super) fn signing_key(&self, name: &str) -> Result<()> {
         let key = KeyPair::generate()?;
         fs::write(self.key(name), key.serialize_pem())?;

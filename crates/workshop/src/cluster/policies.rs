@@ -16,19 +16,21 @@ use crate::process;
 use crate::stage::Stages;
 use crate::tools::need;
 
-/// The suffix of the enforcer's component name, as in `node1-policies`.
+/// The name of the process that enforces network policies, after the node's name, as in
+/// `node1-policies`.
 const ENFORCER: &str = "policies";
 /// The number of the netfilter queue.
 const QUEUE: &str = "100";
 
-/// Installs and builds what the nodes need. The cluster itself cannot download anything.
+/// Installs and builds the programs that enforce network policies. This runs on the host, because
+/// the cluster itself cannot download anything.
 pub(super) fn prepare(stages: &mut Stages) -> Result<()> {
     let iptables = need("iptables", "iptables", "queues packets for the enforcer");
     prerequisites::ensure_program(iptables, stages)?;
     programs::build_enforcer(stages)
 }
 
-/// Starts the node's enforcer, unless it is already running.
+/// Starts the program that enforces network policies on this node, unless it is already running.
 pub(super) fn start(host: &Host, node: Node) -> Result<()> {
     let kubeconfig = host.layout.pki().join("admin.kubeconfig");
     let arguments = arguments(&[
@@ -40,16 +42,18 @@ pub(super) fn start(host: &Host, node: Node) -> Result<()> {
     host.supervisor.start(enforcer)
 }
 
-/// Whether the enforcer is reading the queue. It starts reading once it has loaded all pods and
-/// policies.
+/// Whether the program that enforces network policies is reading the netfilter queue. It starts
+/// reading once it has loaded all pods and policies.
 pub(super) fn is_ready(node: Node) -> bool {
     let queues = process::read(in_node(node).args(["cat", "/proc/net/netfilter/nfnetlink_queue"]));
-    // The file does not exist until the enforcer causes the kernel to load the queue module.
+    // Treat an error as "not ready". The file exists only after that program has made the kernel
+    // load the queue module.
     queues.is_ok_and(|queues| !queues.is_empty())
 }
 
-/// Makes new connections wait for the enforcer's verdict. The node's own connections, such as
-/// probes, are not forwarded and always pass, as Kubernetes requires.
+/// Adds the iptables rule that makes each new forwarded connection wait until it is checked against
+/// the network policies. The node's own connections, such as probes, are not forwarded and always
+/// pass, as Kubernetes requires.
 pub(super) fn enforce(node: Node) -> Result<()> {
     if rule(node, "--check").is_err() {
         rule(node, "--append")?;
@@ -57,7 +61,7 @@ pub(super) fn enforce(node: Node) -> Result<()> {
     Ok(())
 }
 
-/// Lets all connections pass, and stops the enforcer.
+/// Lets all connections pass, and stops the program that enforces network policies.
 pub(super) fn stop(host: &Host, node: Node) -> Result<()> {
     if rule(node, "--check").is_ok() {
         rule(node, "--delete")?;

@@ -1,4 +1,5 @@
-//! What the embedded cluster needs: root, control groups and the distribution's programs.
+//! Checks that this machine can run a Kubernetes cluster in Linux namespaces (the embedded
+//! cluster), which needs root and cgroups. Installs the missing Debian packages.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -23,8 +24,8 @@ const NEEDS: &[NeededProgram] = &[
     need("mount", "mount", "kubelet mounts volumes with it"),
 ];
 
-/// Network plugins are not on the search path, and their directory differs between
-/// distributions.
+/// The directories in which to look for the CNI plugins. The plugins are not on the `PATH`, and
+/// their directory differs between distributions.
 const PLUGIN_DIRECTORIES: [&str; 4] = [
     "/usr/lib/cni",
     "/opt/cni/bin",

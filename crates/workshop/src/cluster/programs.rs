@@ -1,5 +1,5 @@
-//! The cluster's programs: prebuilt, or the newest version built from Go modules once
-//! per machine.
+//! Provides the test cluster's programs, such as Kubernetes and etcd. They are either downloaded
+//! prebuilt, or built in their newest version from Go modules, once per machine.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -27,13 +27,13 @@ struct Module {
     versioned: Option<&'static str>,
     /// Returns the linker flags that embed that version in the program.
     link: fn(&str) -> String,
-    /// Whether to compile with optimisation. A program that has little to do is built without,
-    /// which is faster.
+    /// Whether to compile with optimisation. A program that does little work is compiled without
+    /// it, to shorten the build.
     optimised: bool,
     /// The names of symbolic links to the program. The name by which it is started selects the
     /// Kubernetes component.
     names: &'static [&'static str],
-    /// Shown to the user during the build.
+    /// A description of the program, which is shown to the user during the build.
     purpose: &'static str,
 }
 
@@ -141,7 +141,7 @@ impl Default for KubernetesRelease {
 }
 
 impl KubernetesRelease {
-    /// Its name on the command line.
+    /// The release's name on the command line.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Finished => "finished",
@@ -150,7 +150,7 @@ impl KubernetesRelease {
     }
 }
 
-/// Everything that the embedded cluster runs.
+/// The paths of the programs that the test cluster runs.
 #[derive(Clone, Debug)]
 pub(super) struct Programs {
     /// The directory with the control plane's programs, kubelet and kubectl.
@@ -226,7 +226,7 @@ pub(super) fn kubectl(release: KubernetesRelease, stages: &mut Stages) -> Result
     Ok(programs.join("kubectl"))
 }
 
-/// A real helm, fetched on first use.
+/// Returns the path of helm, which is downloaded or built on first use.
 pub fn helm(stages: &mut Stages) -> Result<PathBuf> {
     let programs = match KubernetesRelease::default() {
         KubernetesRelease::Finished => prebuilt::HELM.ensure(stages)?,
@@ -235,7 +235,7 @@ pub fn helm(stages: &mut Stages) -> Result<PathBuf> {
     Ok(programs.join("helm"))
 }
 
-/// Builds the enforcer of network policies, unless the cache has it.
+/// Builds the program that enforces network policies, unless the cache has it.
 pub(super) fn build_enforcer(stages: &mut Stages) -> Result<()> {
     ensure_built(&POLICIES, stages).map(drop)
 }
@@ -258,7 +258,8 @@ fn ensure_built(module: &Module, stages: &mut Stages) -> Result<PathBuf> {
     stages.run(&format!("building {}", module.name), |stage| {
         stage.note(module.purpose);
         let _lock = workspace::lock("lock", stage)?;
-        // Another process may have built the program while we waited for the lock.
+        // Check again, because another process may have built the program while we waited for the
+        // lock.
         if !directory.is_dir() {
             build(module, &flags, &directory, stage)?;
         }

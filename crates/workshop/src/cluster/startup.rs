@@ -1,5 +1,5 @@
-//! The processes inside the cluster's namespaces: process 1, and its child that starts
-//! and supervises all components.
+//! Starts and runs the test cluster from inside its Linux namespaces. There, process 1 only reaps
+//! orphans, and its child starts and supervises all Kubernetes components.
 
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
@@ -31,7 +31,7 @@ const ADDONS: &str = include_str!("../../config/addons.yaml");
 
 /// How long each stage of the start may take, on a machine that is busy with other things.
 const STAGE_TIMEOUT: Duration = Duration::from_mins(3);
-/// The polling interval.
+/// How often to check whether a stage of the start is complete.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The file system magic number of overlayfs. containerd's overlay mounts cannot be placed on
 /// another overlayfs.
@@ -109,8 +109,9 @@ fn start(layout: &Layout, release: KubernetesRelease) -> Result<()> {
     };
     kubernetes_node::create_network(layout.family())?;
     control_plane::write_credentials(layout, port)?;
-    // The file must not be empty, or containerd would copy the machine's `resolv.conf` instead.
-    // That may be a link into `/run`, which our own mount hides.
+    // Give the nodes a `resolv.conf` with a dummy name server. If the file were empty, containerd
+    // would copy the machine's `resolv.conf` instead. That may be a link into `/run`, which our own
+    // mount hides.
     let nobody = "nameserver 127.0.0.1\n";
     fs::write(layout.state().join("resolv-none.conf"), nobody)?;
     for component in control_plane::api(layout, &host.programs)? {
@@ -205,8 +206,9 @@ impl Running {
             policies::start(&self.host, node)?;
         }
         for node in powered {
-            // Wait for the enforcer first: a queue without a reader drops all packets, even those
-            // that the policies allow.
+            // Wait until the policy enforcer reads its netfilter queue before sending packets
+            // there. A queue without a reader drops all packets, even those that the policies
+            // allow.
             wait_until("the enforcer of policies", &self.host, || {
                 Ok(policies::is_ready(node))
             })?;
@@ -251,8 +253,8 @@ impl Running {
             (NodeAction::Start, other) => other,
         };
         nodes.insert(node.name, next);
-        // Tests reach Services from outside through a route via one node, so that node must be
-        // connected.
+        // Route Services through a node that is still connected, because tests reach Services from
+        // outside through that one node.
         let connected = NODES
             .into_iter()
             .find(|node| nodes.get(node.name) == Some(&Power::On));
@@ -263,8 +265,9 @@ impl Running {
     }
 }
 
-/// The listening socket on the host's loopback, inherited as standard input. A socket
-/// keeps its network namespace, so no forwarding process is needed outside.
+/// The API server's listening socket on the host's loopback, which this process inherits as
+/// standard input. A socket stays in the network namespace where it was opened, so the host can
+/// connect without a forwarding process outside the cluster.
 fn host_listener() -> Result<TcpListener> {
     let listener = TcpListener::from(std::io::stdin().as_fd().try_clone_to_owned()?);
     listener.local_addr().context(
@@ -309,13 +312,13 @@ fn pump(mut from: &TcpStream, mut to: &TcpStream) {
     let _ = to.shutdown(how);
 }
 
-/// Isolates the cluster's mounts. The host sees neither these mounts nor writes to paths
-/// that programs have hard-coded.
+/// Isolates the cluster's mounts from the host. Also mounts a tmpfs over each hard-coded directory
+/// that the cluster's programs write to, so that the host does not see those writes.
 fn isolate(layout: &Layout) -> Result<()> {
     let everything = MountPropagationFlags::REC;
     mount_change("/", everything | MountPropagationFlags::PRIVATE)?;
-    // The kubelet needs shared mounts, which propagate into containers. Because of the line above,
-    // they do not propagate to the host.
+    // Make the mounts shared again, because the kubelet needs them to propagate into containers.
+    // They do not propagate to the host, because the line above has made them private first.
     mount_change("/", everything | MountPropagationFlags::SHARED)?;
     for directory in [
         "/run",

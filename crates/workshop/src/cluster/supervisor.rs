@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!            start            exits, cluster is up
-//! (unknown) ------> Running ---------------------------> Waiting --RESTART_AFTER--> Running
+//! (unknown) ------> Running ---------------------------> Waiting --RESTART_DELAY--> Running
 //!                     |  exits, cluster is starting
 //!                     |------------------------------> Failed (the cluster's start fails)
 //!                     | stop              start
@@ -23,7 +23,7 @@ use anyhow::{Context, Result, bail};
 
 use super::cgroups::Hierarchies;
 
-/// The polling interval.
+/// How often the supervisor checks whether a component has exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The delay before a component that has exited is restarted.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
@@ -40,10 +40,10 @@ pub(super) struct Component {
     pub(super) arguments: Vec<String>,
     /// The network namespace that the component runs in. `None` is the control plane's namespace.
     pub(super) network: Option<PathBuf>,
-    /// A hard-coded directory that instances of the program must not share. Each
-    /// instance sees an empty directory there; all other mounts are shared.
+    /// A hard-coded directory that instances of the program must not share. Each instance gets its
+    /// own empty tmpfs there, and shares all other mounts.
     pub(super) own_directory: Option<&'static str>,
-    /// The control group it belongs to.
+    /// The cgroup that the component runs in.
     pub(super) group: String,
 }
 
@@ -66,7 +66,7 @@ struct Inner {
     starting: bool,
 }
 
-/// The components of one cluster.
+/// Starts, stops and restarts the processes (components) of one cluster.
 #[derive(Clone)]
 pub(super) struct Supervisor {
     logs: PathBuf,

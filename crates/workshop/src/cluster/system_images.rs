@@ -1,4 +1,5 @@
-//! The two images that the embedded cluster needs for itself.
+//! Builds the two images that the test cluster needs for itself: the pause image and the DNS
+//! server.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,7 +20,8 @@ pub(super) const COREDNS: &str = "localhost/dynomite-cluster-coredns:1";
 /// Packs the images that are not in the cache yet.
 pub(super) fn ensure(programs: &Programs, stages: &mut Stages) -> Result<()> {
     for (reference, program, arguments) in [
-        // With `-P`, the program starts nothing and only reaps the pod's orphans.
+        // With `-P`, the pause program (catatonit) starts no command and only reaps the pod's
+        // orphans.
         (PAUSE, &programs.pause, &["-P"][..]),
         (COREDNS, &programs.coredns, &[]),
     ] {
@@ -41,7 +43,7 @@ pub(super) fn packed(programs: &Programs) -> Result<Vec<PathBuf>> {
         .collect()
 }
 
-/// The archive of a program, named by a digest of the program.
+/// The cache path of the image archive for `program`. Its name is the digest of the program.
 fn archive(program: &Path) -> Result<PathBuf> {
     let content = filesystem::read(program)?;
     let name = format!("{}.tar", oci::sha256_digits(&content));

@@ -1,9 +1,11 @@
 //! Provisions local volumes: each `PersistentVolume` is a directory on the node that the scheduler
 //! chose.
 //!
-//! A volume of type `local` gets the pod's fsGroup, unlike a host path, and is lost with its node
-//! like a real local disk. Requests to the API server go through curl, because an HTTP client
-//! library would have to be compiled before any xtask command could run on a fresh machine.
+//! The volumes have the type `local`, because a `hostPath` volume would not get the pod's fsGroup.
+//! Like a real local disk, a volume is lost with its node.
+//!
+//! Requests to the API server go through curl, because an HTTP client library would have to be
+//! compiled before any xtask command could run on a fresh machine.
 
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
@@ -85,8 +87,8 @@ fn provision(api: &Api, layout: &Layout, claim: &Value) -> Result<()> {
     if text(&class, "/provisioner") != PROVISIONER {
         return Ok(());
     }
-    // The name contains the claim's UID, so a retry finds the volume that the first attempt
-    // created.
+    // Derive the volume's name from the claim's UID, so that a retry finds the volume that the
+    // first attempt created.
     let name = format!("local-{}", text(claim, "/metadata/uid"));
     let directory = directory(layout, node, &name)?;
     fs::create_dir_all(&directory)?;
@@ -129,7 +131,7 @@ fn volume(claim: &Value, class: &Value, name: &str, node: &str, directory: &Path
 /// the claim needs updating.
 fn grow(api: &Api, claim: &Value) -> Result<()> {
     let wanted = &claim["spec"]["resources"]["requests"]["storage"];
-    // The API server normalises quantities, so their text can be compared.
+    // Compare the sizes as text. That is safe, because the API server normalises quantities.
     if claim["status"]["capacity"]["storage"] == *wanted {
         return Ok(());
     }
@@ -200,7 +202,7 @@ fn is_leaving(object: &Value) -> bool {
     !text(object, "/metadata/deletionTimestamp").is_empty()
 }
 
-/// A client of the API server, which runs curl with this component's certificate.
+/// A client of the API server, which runs curl with the volume provisioner's certificate.
 struct Api {
     pki: PathBuf,
 }
@@ -235,9 +237,9 @@ impl Api {
     }
 
     fn watch_once(&self, objects: &str, changes: &Sender<Value>) -> Result<()> {
-        // `resourceVersion=0` starts from whatever the API server has cached. Without a version,
-        // the server waits for etcd to confirm that the cache is current. etcd 3.4 cannot do that,
-        // so the watch would fail until something changes.
+        // Pass `resourceVersion=0`, so that the watch starts from whatever the API server has
+        // cached. Without a version, the server waits for etcd to confirm that the cache is
+        // current. etcd 3.4 cannot do that, so the watch would fail until something changes.
         let mut child = self
             .curl(&format!("/api/v1/{objects}?watch=true&resourceVersion=0"))
             .args(["--fail", "--no-buffer"])

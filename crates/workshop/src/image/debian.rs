@@ -13,8 +13,8 @@ use super::tree::Tree;
 use crate::stage::Stage;
 use crate::{filesystem, process, tools, workspace};
 
-/// The maximum depth of dependencies between library packages. A deeper chain is treated as an
-/// error.
+/// The maximum depth of dependencies between library packages. Deeper dependencies are treated as
+/// an error.
 const MAX_DEPTH: usize = 12;
 
 /// The public key with which Debian signs the package lists of Debian 13, valid until 2033. Other
@@ -34,7 +34,7 @@ pub fn missing() -> Option<&'static str> {
 /// Packages unpacked side by side into one directory, with every library package they depend on.
 pub struct DebianPackages {
     directory: PathBuf,
-    /// Version by package.
+    /// The version of each unpacked package, by its name.
     versions: BTreeMap<String, String>,
 }
 
@@ -188,7 +188,8 @@ fn option(name: &str, path: &Path) -> String {
 }
 
 impl Apt {
-    /// Only root can update the machine's package lists, so other users keep theirs in the cache.
+    /// `apt-get` with this machine's sources. A user other than root gets private package lists in
+    /// the cache, because only root can update the machine's lists.
     fn of_machine() -> Result<Self> {
         if rustix::process::geteuid().is_root() {
             return Ok(Self::default());
@@ -212,7 +213,8 @@ impl Apt {
         fs::create_dir_all(own.join("lists/partial"))?;
         fs::create_dir_all(own.join("parts"))?;
         fs::write(own.join("sources.list"), entry)?;
-        // Otherwise apt would prefer an installed package that is newer than the source's.
+        // Give apt an empty list of installed packages. Otherwise it would prefer an installed
+        // package that is newer than the version in this source.
         fs::write(own.join("status"), "")?;
         let options = [
             ("Dir::Etc::SourceList", "sources.list"),
@@ -235,7 +237,8 @@ impl Apt {
     }
 }
 
-/// The `deb-src` line for the first line like `redis | 5:7.0 | http://… bookworm/main amd64 Packages`.
+/// Builds a `deb-src` line for the repository on the first line of `apt-cache madison`'s output.
+/// That line looks like `redis | 5:7.0 | http://… bookworm/main amd64 Packages`.
 fn source_entry(listing: &str) -> Option<String> {
     let mut origin = listing
         .lines()
@@ -278,7 +281,8 @@ fn download(
     })
 }
 
-/// Package and file name from lines like `'http://…' redis_7_amd64.deb 123 SHA256:…`.
+/// Parses the name and the file name of each package from the output of `apt-get --print-uris`. Its
+/// lines look like `'http://…' redis_7_amd64.deb 123 SHA256:…`.
 fn archives(listing: &str) -> Vec<(String, String)> {
     listing
         .lines()

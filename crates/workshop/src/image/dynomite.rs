@@ -1,5 +1,5 @@
-//! Our image: three static binaries, built reproducibly, without paths of the checkout or the
-//! machine in them.
+//! Builds the project's image, with the operator, the sidecar and the engine as static binaries.
+//! The build is reproducible, and the binaries contain no path of the checkout or the machine.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,7 +15,7 @@ use super::{EARLIER, ImageRecord, OTHER_ENGINE, OURS, elf, store, unchanged};
 use crate::stage::Stage;
 use crate::{filesystem, process, workspace};
 
-/// Package and binary of each program in the image.
+/// The Cargo package and the binary name of each program in the image.
 pub const BINARIES: [(&str, &str); 3] = [
     ("dynomite-operator", "dynomite-operator"),
     ("dynomite-sidecar-bin", "dynomite-sidecar"),
@@ -29,7 +29,7 @@ const USER: u32 = 65_532;
 /// because it also has the CAs that its administrator added.
 pub const PUBLIC_AUTHORITIES: &str = "/usr/share/ca-certificates/mozilla";
 
-/// Builds the binaries and packs them, if they changed.
+/// Builds the release binaries, and packs them into the image unless they are unchanged.
 pub fn build(stage: &Stage) -> Result<ImageRecord> {
     let directories = BuildDirectories::of_checkout();
     process::run(&mut directories.cargo_build(&BINARIES, &[])?, stage)?;
@@ -83,7 +83,7 @@ fn add_certificates(tree: &mut Tree) -> Result<()> {
     Ok(())
 }
 
-/// Packs the programs of the development build.
+/// Builds the image from the development (debug) build, which is much faster than a release build.
 pub fn build_quick(stage: &Stage) -> Result<()> {
     compile(&workspace::root(), &workspace::target(), stage)?;
     let tree = development_tree(&workspace::target())?;
@@ -112,7 +112,7 @@ pub fn build_earlier(commit: &str, stage: &Stage) -> Result<()> {
     .map(drop)
 }
 
-/// Unpacks an earlier commit, and returns its folder.
+/// Extracts the sources of an earlier commit from Git, and returns their directory.
 pub fn check_out(commit: &str, stage: &Stage) -> Result<PathBuf> {
     let checkout = earlier_checkout(commit);
     if !checkout.is_dir() {
@@ -153,8 +153,8 @@ fn development_tree(target: &Path) -> Result<Tree> {
     let mut tree = base();
     for (_, name) in BINARIES {
         let stripped = elf::stripped(&target.join("debug").join(name), &scratch)?;
-        // `.cargo/development-rustc` explains why the engine is dynamically linked in a development
-        // build.
+        // Add the engine's libraries, because the engine is dynamically linked in a development
+        // build. `.cargo/development-rustc` explains why.
         if name == "dynomite" {
             elf::add_libraries(&mut tree, &stripped)?;
         } else {
@@ -166,7 +166,8 @@ fn development_tree(target: &Path) -> Result<Tree> {
     Ok(tree)
 }
 
-/// Packs another build of the engine, with the libraries it was linked to on this machine.
+/// Packs an image with a given engine binary, for interoperability tests. It includes this
+/// machine's libraries that the binary links.
 pub fn build_engine(engine: &Path, stage: &Stage) -> Result<()> {
     let engine = engine
         .canonicalize()

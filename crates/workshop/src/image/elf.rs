@@ -70,7 +70,8 @@ fn number(content: &[u8], offset: usize, width: usize) -> Result<usize> {
     Ok(usize::try_from(value)?)
 }
 
-/// Copies a program into `directory` without its symbols, which every node would have to unpack.
+/// Copies a program into `directory` without its symbols, so that the cluster's nodes have less to
+/// unpack from its image.
 pub(super) fn stripped(program: &Path, directory: &Path) -> Result<PathBuf> {
     std::fs::create_dir_all(directory)?;
     let copy = directory.join(program.file_name().context("a program has a name")?);

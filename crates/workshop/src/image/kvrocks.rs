@@ -1,7 +1,7 @@
-//! The image of Kvrocks, from conda-forge.
+//! Builds the image of Kvrocks from conda-forge's package.
 //!
-//! The image is also tagged with the vendor's image name, so that manifests run unchanged without a
-//! registry.
+//! The image is also tagged with the vendor's image name, so that Kubernetes manifests run
+//! unchanged without a registry.
 
 use anyhow::Result;
 
@@ -14,7 +14,8 @@ use crate::stage::Stage;
 /// are rebuilt.
 const RECIPE: u32 = 1;
 
-/// Packs the server with Debian's libraries, and with Redis' client, as the vendor does.
+/// Packs the Kvrocks server with Debian's libraries. It adds `redis-cli`, which the vendor's image
+/// has too.
 pub fn build(stage: &Stage, fresh: bool) -> Result<()> {
     let version = KVROCKS.version();
     let inputs = redis::inputs(version, RECIPE);

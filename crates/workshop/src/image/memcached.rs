@@ -1,7 +1,7 @@
-//! The image of memcached, from the distribution's packages.
+//! Builds the image of memcached from the distribution's packages.
 //!
-//! The image is also tagged with the official image's name, so that manifests run unchanged without
-//! a registry.
+//! The image is also tagged with the official image's name, so that Kubernetes manifests run
+//! unchanged without a registry.
 
 use anyhow::{Context, Result};
 

@@ -1,4 +1,4 @@
-//! Container images built without Docker: their names and archives.
+//! Builds container images as tar archives, without Docker, and defines their names.
 
 mod debian;
 mod dynomite;
@@ -37,10 +37,11 @@ pub use static_build::{BuildDirectories, rustc};
 /// engine.
 pub const OURS: &str = "localhost/dynomite-operator:dev";
 
-/// The image of another build of the engine, created by `--engine PATH`.
+/// The name of the image with another build of the engine, which `cargo xtask images --engine PATH`
+/// creates.
 pub const OTHER_ENGINE: &str = "localhost/dynomite-other:dev";
 
-/// The image of an earlier commit, from which rings are upgraded.
+/// The name of the image that is built from an earlier commit, for tests that upgrade a ring.
 pub const EARLIER: &str = "localhost/dynomite-earlier:dev";
 
 /// The limit on our image's compressed size. A ring waits while its nodes pull the image, so it
@@ -87,9 +88,9 @@ pub struct Arguments {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ImageRecord {
-    /// All names of the image; the first is the one tests use.
+    /// All names of the image. Tests use the first.
     pub references: Vec<String>,
-    /// Digest of the image's manifest.
+    /// The digest of the image's OCI manifest.
     pub digest: String,
     /// The compressed size in bytes, as a registry would store the image.
     pub compressed: u64,
@@ -113,7 +114,8 @@ pub fn debian_program(package: &str, name: &str, stage: &Stage) -> Result<PathBu
     Ok(program)
 }
 
-/// Fails at once if this machine cannot build the quick image and the images of stores.
+/// Fails at once if this machine lacks the tools to build the project's development image and the
+/// images of the stores.
 pub fn check_prerequisites() -> Result<()> {
     if let Some(tool) = debian::missing() {
         anyhow::bail!("the stores come from Debian's packages, and {tool} is missing");
@@ -142,7 +144,8 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     result
 }
 
-/// Packs one image, if it is not cached yet or the `bool` asks for fresh packages.
+/// A function that builds one store's image, unless it is cached. The `bool` forces a rebuild from
+/// fresh packages.
 type Build = fn(&Stage, bool) -> Result<()>;
 
 /// Builds the images as stages of a longer command.
@@ -174,7 +177,8 @@ pub fn build(arguments: &Arguments, stages: &mut Stages) -> Result<()> {
         if !wanted(name) {
             continue;
         }
-        // All these images take their libraries from Debian's packages.
+        // Skip the image if Debian's tools are missing, because all these images take their
+        // libraries from Debian's packages.
         if let Some(tool) = debian::missing() {
             stages.skip(stage, &format!("{tool} is missing"));
         } else if is_prebuilt && !prebuilt::run_here() {
@@ -217,7 +221,7 @@ pub fn unpack(name: &str, server: &str) -> Option<Result<PathBuf>> {
     Some(program.with_context(|| format!("unpacking the image {name}")))
 }
 
-/// The name by which tests use the image `name`, once it was built.
+/// The image reference by which tests use the image `name`; `None` if it has not been built.
 pub fn reference(name: &str) -> Option<String> {
     records().get(name)?.references.first().cloned()
 }
@@ -235,7 +239,8 @@ pub fn archive(name: &str) -> PathBuf {
     directory().join(format!("{name}.tar"))
 }
 
-/// The records of all existing archives, by the image's short name.
+/// The saved metadata (names, digest and size) of all image archives that exist, by the image's
+/// short name.
 fn records() -> BTreeMap<String, ImageRecord> {
     let Ok(entries) = fs::read_dir(directory()) else {
         return BTreeMap::new();
@@ -250,7 +255,7 @@ fn records() -> BTreeMap<String, ImageRecord> {
         .collect()
 }
 
-/// The record of `name`, if its archive still exists.
+/// The saved metadata of the image `name`, if its archive still exists.
 fn record(name: &str) -> Option<ImageRecord> {
     let text = fs::read(archive(name).with_extension("json")).ok()?;
     archive(name)
@@ -258,7 +263,7 @@ fn record(name: &str) -> Option<ImageRecord> {
         .then(|| serde_json::from_slice(&text).ok())?
 }
 
-/// The record of the image `name`, if the image was already built from the same `inputs`.
+/// The saved metadata of the image `name`, if the image was already built from the same `inputs`.
 fn unchanged(name: &str, inputs: &str) -> Option<ImageRecord> {
     record(name).filter(|record| record.inputs == inputs)
 }

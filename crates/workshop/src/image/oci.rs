@@ -18,22 +18,21 @@ pub struct ImageSpec {
     pub references: Vec<String>,
     /// The files of the image's only layer.
     pub tree: Tree,
-    /// `uid:gid` of its processes.
+    /// The `uid:gid` that the container's processes run as.
     pub user: String,
-    /// Environment, `NAME=value` each.
+    /// The environment variables, each as `NAME=value`.
     pub environment: Vec<String>,
     /// The default command. Empty if the pod always specifies a command.
     pub command: Vec<String>,
     /// `org.opencontainers.image.*` labels.
     pub labels: BTreeMap<String, String>,
-    /// The gzip level. Only an image that may be pushed to a registry is worth a slower level than
-    /// the fastest.
+    /// The gzip level. Use the fastest, unless the image may be pushed to a registry.
     pub compression: Compression,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Written {
-    /// Digest of the image's manifest, `sha256:…`: the same input gives the same digest.
+    /// The digest of the image's OCI manifest, as `sha256:…`. The same input gives the same digest.
     pub digest: String,
     /// The compressed size in bytes, which a registry would store and a node would pull.
     pub compressed: u64,
@@ -43,8 +42,8 @@ const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 const CONFIG: &str = "application/vnd.oci.image.config.v1+json";
 const LAYER: &str = "application/vnd.oci.image.layer.v1.tar+gzip";
 
-/// Writes `spec` to the archive `out`. Both containerd and Docker read the same blobs from it:
-/// the first through `index.json`, the second through `manifest.json`.
+/// Writes the image `spec` to the archive `out`. containerd finds the image's blobs through
+/// `index.json`, and Docker finds the same blobs through `manifest.json`.
 pub fn write(spec: &ImageSpec, out: &Path) -> Result<Written> {
     let plain = spec.tree.to_tar()?;
     let layer = Blob::new(compress(&plain, spec.compression)?);
@@ -168,7 +167,8 @@ impl Blob {
     }
 }
 
-/// Compresses with no file name and no time in the header.
+/// Compresses with gzip. The header has no file name and no time, so that the result is
+/// reproducible.
 fn compress(plain: &[u8], compression: Compression) -> Result<Vec<u8>> {
     let mut encoder = GzBuilder::new().mtime(0).write(Vec::new(), compression);
     encoder.write_all(plain)?;

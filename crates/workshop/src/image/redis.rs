@@ -1,4 +1,5 @@
-//! A Redis image from the distribution's packages, for clusters that cannot reach a registry.
+//! Builds a Redis image from the distribution's packages, for clusters that cannot reach a
+//! registry.
 
 use std::collections::BTreeMap;
 
@@ -18,10 +19,11 @@ const RECIPE: u32 = 1;
 /// The programs in the image, for tests, the demo and manual use.
 pub const PROGRAMS: [&str; 3] = ["redis-server", "redis-cli", "redis-benchmark"];
 
-/// The same user id as in the official image, so that a volume works with both images.
+/// The user id of the store's process. It is the same as in the official Redis image, so that a
+/// volume works with both images.
 pub const USER: u32 = 999;
 
-/// Packs the image, if this machine has none yet or `fresh` packages are asked for.
+/// Builds the Redis image, unless it is cached. With `fresh`, rebuilds it from the latest packages.
 pub fn build(stage: &Stage, fresh: bool) -> Result<()> {
     let inputs = inputs("redis", RECIPE);
     if !fresh && unchanged("redis", &inputs).is_some() {
@@ -36,8 +38,8 @@ pub fn build(stage: &Stage, fresh: bool) -> Result<()> {
     for program in PROGRAMS {
         unpacked.add_program(&mut tree, program)?;
     }
-    // Redis' server binary also acts as Sentinel or as a file checker, depending on its file name.
-    // Only the server is needed here.
+    // The image has no Sentinel and no file checkers, because only the server is needed here. They
+    // would be the server's binary under other file names.
     let spec = spec(
         vec![
             format!("localhost/redis:{major}"),
@@ -50,7 +52,7 @@ pub fn build(stage: &Stage, fresh: bool) -> Result<()> {
     store("redis", &spec, inputs, stage).map(drop)
 }
 
-/// The distribution's Redis programs, unpacked beside the images.
+/// Downloads the distribution's Redis packages, and unpacks them in the directory of the images.
 pub fn programs(stage: &Stage) -> Result<DebianPackages> {
     DebianPackages::new(
         &["redis-server", "redis-tools", "libc6"],
@@ -89,14 +91,14 @@ pub fn spec(references: Vec<String>, tree: Tree, server: &str, version: &str) ->
     }
 }
 
-/// The digest of an image's inputs: recipe and platform. Package versions are left out,
-/// so that a repeated build needs no package source.
+/// The cache key of an image: a digest of its name, its recipe version and the platform. Package
+/// versions are left out, so that checking the cache needs no package repository.
 pub fn inputs(name: &str, recipe: u32) -> String {
     let system = std::fs::read_to_string("/etc/os-release").unwrap_or_default();
     sha256(format!("{name} {recipe} {} {system}", std::env::consts::ARCH).as_bytes())
 }
 
-/// The first number of a version like `5:7.0.15-1~deb12u10`.
+/// The major version in a Debian version, such as 7 in `5:7.0.15-1~deb12u10`.
 pub fn major(version: &str) -> &str {
     let upstream = version.split_once(':').map_or(version, |(_, rest)| rest);
     upstream.split('.').next().unwrap_or(upstream)

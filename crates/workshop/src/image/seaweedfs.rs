@@ -1,4 +1,5 @@
-//! An image with an S3 server, `SeaweedFS`, so that backups are tested against a real one.
+//! Builds an image with the S3 server `SeaweedFS`, so that backups are tested against a real S3
+//! server.
 
 use std::path::PathBuf;
 

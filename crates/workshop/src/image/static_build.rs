@@ -9,11 +9,12 @@ use anyhow::Result;
 
 use crate::{process, workspace};
 
-/// The directories that differ between two builds of the same commit.
+/// The directories whose paths may differ between two builds of the same commit. The build keeps
+/// these paths out of the binaries.
 pub struct BuildDirectories {
     /// The root of the cargo workspace.
     pub source: PathBuf,
-    /// Cargo's output.
+    /// The directory of Cargo's output.
     pub target: PathBuf,
     /// Cargo's home directory, which holds the sources of the dependencies.
     pub cargo_home: PathBuf,
@@ -52,7 +53,8 @@ impl BuildDirectories {
             .args(["build", "--release", "--locked", "--target", &triple()])
             .env("CARGO_TARGET_DIR", &self.target)
             .env("CARGO_HOME", &self.cargo_home)
-            // Cargo separates encoded flags by this character, so that paths may hold spaces.
+            // Separate the flags by the character 0x1f, as Cargo expects in this variable. Paths
+            // may then contain spaces.
             .env("CARGO_ENCODED_RUSTFLAGS", rust_flags.join(&OsString::from("\u{1f}")))
             .env("CFLAGS", c_flags.join(&OsString::from(" ")));
         for (package, _) in binaries {
@@ -66,8 +68,8 @@ impl BuildDirectories {
         self.target.join(triple()).join("release").join(name)
     }
 
-    /// Each directory with the path that replaces it in panic messages and debug data. If several
-    /// match, the last one wins.
+    /// Each build directory, with the fixed path that replaces it in panic messages and debug data.
+    /// If several directories match a path, the last one wins.
     fn renamed(&self) -> Result<[(PathBuf, &'static str); 4]> {
         Ok([
             (PathBuf::from(rustc(&["--print", "sysroot"])?), "/rust"),
@@ -80,11 +82,11 @@ impl BuildDirectories {
 
 const RUST_FLAGS: [&str; 3] = [
     "-Ctarget-feature=+crt-static",
-    // The profile's `strip` setting does not apply to packages that have their own profile
-    // settings.
+    // Strip with a flag, because the Cargo profile's `strip` setting does not apply to packages
+    // that have their own profile settings.
     "-Cstrip=symbols",
-    // A position-independent program reads its relocations at start and keeps them
-    // in memory. Packed, they are 40 times smaller.
+    // Pack the relocations, which makes them 40 times smaller. A position-independent program reads
+    // them at start and keeps them in memory.
     "-Clink-arg=-Wl,-z,pack-relative-relocs",
 ];
 

@@ -1,5 +1,5 @@
-//! The files of one image layer, kept in memory and sorted, so that the same input produces the
-//! same bytes.
+//! Collects the files of one image layer in memory. They are kept sorted, so that the same input
+//! produces the same bytes.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,7 +16,8 @@ pub enum LayerEntry {
     Link { target: String },
 }
 
-/// A root file system: paths without a leading slash, sorted; owner is always root.
+/// The root file system of an image. Its paths are sorted and have no leading slash, and root owns
+/// all files.
 #[derive(Clone, Debug, Default)]
 pub struct Tree {
     entries: BTreeMap<String, LayerEntry>,
@@ -67,7 +68,8 @@ impl Tree {
             .map(|(path, entry)| (path.as_str(), entry))
     }
 
-    /// The layer: a tar with sorted entries, owner root, time zero.
+    /// Serialises the files as an image layer. The layer is a tar archive with sorted entries, the
+    /// owner root and zero timestamps.
     pub fn to_tar(&self) -> Result<Vec<u8>> {
         let mut archive = tar::Builder::new(Vec::new());
         archive.mode(tar::HeaderMode::Deterministic);

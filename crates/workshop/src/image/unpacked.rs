@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::elf;
 use crate::filesystem;
 
-/// The client's file name, next to each server.
+/// The file name of the Redis client, which is unpacked next to each store's server.
 pub(crate) const CLIENT: &str = "redis-cli";
 
 /// Unpacks an image's layer into `directory`. Returns a script that runs `server` with
@@ -30,7 +30,7 @@ pub(super) fn program(archive: &Path, server: &str, directory: &Path) -> Result<
             wrap(&tool, directory, &directory.join(name))?;
         }
     }
-    // Written last: the script's presence marks the directory as complete.
+    // Write the server's script last, because its presence marks the directory as complete.
     wrap(&binaries.join(server), directory, &program)?;
     Ok(program)
 }

@@ -1,7 +1,8 @@
-//! The images of Valkey 9, from conda-forge, and of Valkey 8, which only Debian 13 has.
+//! Builds the image of Valkey 9 from conda-forge's package, and that of Valkey 8 from Debian 13,
+//! its only source.
 //!
-//! The images are also tagged with the vendor's image names, so that manifests run unchanged
-//! without a registry.
+//! The images are also tagged with the vendor's image names, so that Kubernetes manifests run
+//! unchanged without a registry.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -65,7 +66,8 @@ pub fn build_8(stage: &Stage, fresh: bool) -> Result<()> {
     let version = debian
         .version("valkey-tools")
         .context("the package valkey-tools was not unpacked")?;
-    // The server and `valkey-check-rdb` are the same binary, whose file name selects its mode.
+    // Use the package's `valkey-check-rdb` as the server. They are the same binary, whose file name
+    // selects its mode.
     let spec = spec(version, redis::base("valkey"), &debian, |name| {
         debian.program(&name.replace("server", "check-rdb"))
     })?;
@@ -83,7 +85,7 @@ fn spec(
         let program = locate(&target);
         tree.add_copy(&format!("usr/local/bin/{target}"), &program)?;
         libraries.add_libraries(&mut tree, &program)?;
-        // The official image has these `redis-*` links too, and pods may use either name.
+        // Add a `redis-*` link as the official image does, because pods may use either name.
         let link = format!("usr/local/bin/redis-{name}");
         tree.add(&link, LayerEntry::Link { target });
     }

@@ -1,4 +1,5 @@
-//! Plays the operator for one move of a range, while clients send racing requests all the time.
+//! Plays the operator during one key migration, which moves a token range between two replica
+//! groups. Clients send racing requests all the time.
 
 use std::time::Duration;
 
@@ -13,21 +14,22 @@ use dynomite_sim::time::ms;
 use crate::load::Load;
 use crate::testbed::{Plan, Testbed, token};
 
-/// The groups, each being the replicas of one token. Each number is also the index of the group's
-/// node in the first rack.
+/// The replica groups of the key migration: one gives keys, one receives them, and one takes no
+/// part. Each number is also the index of the group's node in the first rack.
 pub(super) const SOURCE: usize = 0;
 pub(super) const TARGET: usize = 1;
 pub(super) const BYSTANDER: usize = 2;
 const GROUPS: usize = 3;
 
-/// Keys that are written before the move, and never again.
+/// The number of keys that are written before the key migration, and never again.
 pub(super) const OLD_KEYS: usize = 60;
 const PASS_INTERVAL: Duration = ms(40);
-/// For this long after any node has reached a new step of the move, clients send requests almost
-/// without a delay.
+/// For this long after any node has reached a new step of the key migration, clients send requests
+/// almost without a delay.
 const BURST_DURATION: Duration = ms(60);
 
-/// Builds the owners from pairs of a group and the end of its range, in tenths of the token space.
+/// Builds the list of token ranges and their owners. Each pair has a replica group and the end of
+/// its range, in tenths of the token space.
 fn owners(ends: &[(usize, u32)]) -> Owners {
     let owner = |&(group, tenths): &(usize, u32)| Owner {
         token: Token(u32::MAX / 10 * tenths),
@@ -44,21 +46,22 @@ pub(super) struct Mover {
     pub(super) world: Testbed,
     pub(super) load: Load,
     pub(super) desired: DesiredRescale,
-    /// Whether the operator advances the move. It keeps sending its current desired state in any
-    /// case.
+    /// Whether the operator advances the key migration. It keeps sending its current desired state
+    /// in any case.
     pub(super) decides: bool,
-    /// The nodes that the operator does not reach.
+    /// The nodes that the operator cannot reach.
     pub(super) unreached: Vec<usize>,
     goal: Owners,
     pass_at: Duration,
-    /// Each engine's epoch, and whether the engine is holding back requests for the handover.
+    /// For each engine, the version number of its ring map, and whether it is delaying requests
+    /// while the token range changes its owner.
     steps: Vec<(Option<u64>, bool)>,
     rush_until: Duration,
 }
 
 impl Mover {
-    /// The seed selects one of three moves: the target gets its first range, a boundary between two
-    /// ranges shifts, or the source gives all its keys away.
+    /// The seed selects one of three key migrations. The target replica group gets its first token
+    /// range, or a boundary between two ranges shifts, or the source group gives all its keys away.
     pub(super) fn new(plan: &Plan) -> Self {
         let three = |end| owners(&[(BYSTANDER, 3), (SOURCE, end), (TARGET, 1)]);
         let two = |group| owners(&[(BYSTANDER, 3), (group, 1)]);
@@ -83,7 +86,8 @@ impl Mover {
             world.call(client, &format!("SET old{key} {key}"));
         }
         world.expect_no_errors(&[client]);
-        // A sidecar needs a health check to learn that its node may resume.
+        // Let time pass if the nodes have volumes, because a sidecar needs a health check to learn
+        // that its node may resume from its files after a restart.
         world.run(ms(if world.plan.lasting { 1000 } else { 0 }));
         let mut mover = Self {
             load: Load::wide(&mut world),
@@ -179,7 +183,8 @@ impl Mover {
             .map(|node| self.facts(node))
     }
 
-    /// The report of a group's latest leader, if that leader has the operator's map.
+    /// The rescale report of a replica group's latest leader, if that leader has the same ring map
+    /// (the owners of the token ranges) as the operator.
     pub(super) fn leader(&self, group: usize) -> Option<RescaleFacts> {
         let latest = self
             .reports(self.world.replicas(group))
@@ -187,7 +192,8 @@ impl Mover {
         latest.filter(|it| it.term.is_some() && it.map.as_ref() == Some(&self.desired.map))
     }
 
-    /// The move, bound to the current terms of the source's and the target's leaders.
+    /// Describes the key migration for the engines. It is valid only in the current Raft terms of
+    /// the source's leader and the target's leader.
     pub(super) fn attempt(&self) -> Option<Move> {
         Some(Move {
             owners: self.goal.clone(),
@@ -261,7 +267,8 @@ impl Mover {
         self.world.plan.rescale = Some(self.desired.clone());
     }
 
-    /// Sends the desired state. Some nodes are skipped at random, and get it only in a later pass.
+    /// Sends the desired state to the nodes. Some nodes are skipped at random, and get it only in a
+    /// later call.
     pub(super) fn send_desired(&mut self) {
         for node in self.world.all() {
             if !self.reaches(node) || self.world.random.one_in(5) {
@@ -276,7 +283,8 @@ impl Mover {
         }
     }
 
-    /// Completes the move and its sweep, in as many attempts as that takes.
+    /// Runs until the key migration is complete, and the nodes have deleted the keys that they do
+    /// not own. Retries the migration as often as needed.
     pub(super) fn finish(&mut self) -> Result<(), String> {
         self.decides = true;
         self.until("the move is complete", |it| {

@@ -1,5 +1,5 @@
-//! For each rule of a move, a *story* (a script of faults) that is safe with the rule and harms
-//! clients without it.
+//! Tests that each safety rule of a key migration is needed. Each test runs a *story* (a script of
+//! faults) that is safe with the rule, and harms clients without it.
 
 use dynomite_engine::Protection;
 use dynomite_lifecycle::ProcessName;
@@ -14,8 +14,8 @@ use super::mover::{BYSTANDER, Mover, OLD_KEYS, SOURCE, TARGET};
 use super::{Story, expect_safe, plan, play};
 use crate::testbed::Plan;
 
-/// Pieces of the failure messages that mean harm to a client. A ring that only stalls, or keeps a
-/// key of another token, does not count.
+/// A failure counts as harm to a client if its message contains one of these strings. A ring that
+/// only stalls, or keeps a key of another token, does not count.
 const HARM: [&str; 5] = [
     "lost",
     "twice",
@@ -24,7 +24,8 @@ const HARM: [&str; 5] = [
     "deleted key is back",
 ];
 
-/// Returns the first plan with which the story harms clients.
+/// Runs the fault script `story` with several seeds. Returns the first ring configuration with
+/// which the script harms clients.
 #[track_caller]
 fn expect_harm(plan: impl Fn(u64) -> Plan, story: Story) -> Plan {
     let mut others = Vec::new();
@@ -56,7 +57,7 @@ fn expect_needed(protection: Protection, plan: fn(u64) -> Plan, story: Story) {
 }
 
 impl Mover {
-    /// Creates or deletes a few keys, some of which are in the moving range.
+    /// Creates or deletes a few keys, some of which are in the token range that is being migrated.
     fn set_doomed_keys(&mut self, exist: bool) -> Result<(), String> {
         let node = self.node(Role::Follower(SOURCE));
         let client = self.world.client(node);
@@ -71,7 +72,8 @@ impl Mover {
         self.until("the client has its replies", |it| it.world.is_idle(client))
     }
 
-    /// Runs until the target has a copy of the range, and stops the operator there.
+    /// Runs until the target replica group has a copy of the migrated keys. The operator then stops
+    /// advancing the migration.
     pub(super) fn stop_after_the_copy(&mut self) -> Result<(), String> {
         self.until("the copy is ordered", Self::copies)?;
         self.decides = false;
@@ -86,8 +88,8 @@ impl Mover {
             .for_each(|to| self.world.block(from, to));
     }
 
-    /// Completes the move, but cuts off a majority of the source group before it learns the
-    /// outcome. Returns the other nodes.
+    /// Completes the key migration, but disconnects the followers of the source replica group
+    /// before they learn the outcome. Returns all other nodes.
     fn hide_the_outcome(&mut self) -> Result<Vec<usize>, String> {
         let (source, target) = (
             self.node(Role::Leader(SOURCE)),
@@ -113,8 +115,8 @@ impl Mover {
             .collect())
     }
 
-    /// The operator abandons a move, and clients then delete keys that were already copied to the
-    /// target.
+    /// Makes the operator abandon a key migration. Clients then delete keys that were already
+    /// copied to the migration's target.
     fn abandon_a_copy(&mut self) -> Result<(), String> {
         self.set_doomed_keys(true)?;
         self.stop_after_the_copy()?;
@@ -136,8 +138,9 @@ fn the_copy_of_the_last_changes_is_needed() {
     expect_needed(Protection::LastChanges, plan, |_| Ok(()));
 }
 
-/// Writes to the moving range are already routed to the source, and wait in their pipelines behind
-/// reads from a busy store.
+/// Tests that a token range changes its owner only after the requests in flight have finished.
+/// Here, writes are already routed to the old owner, but wait in their pipelines behind reads from
+/// a busy store.
 #[test]
 fn the_wait_for_open_requests_is_needed() {
     expect_needed(Protection::Drain, plan, |mover| {
@@ -165,8 +168,8 @@ fn the_question_for_the_ticket_is_needed() {
     });
 }
 
-/// Values of an abandoned move reach the target after the target has deleted the leftovers of that
-/// move.
+/// Tests that the target of an abandoned key migration must reject late values. Here, they arrive
+/// after the target has deleted the keys that the migration had copied.
 #[test]
 fn the_fence_at_the_target_is_needed() {
     expect_needed(Protection::MoveFence, plan, |mover| {
@@ -187,7 +190,8 @@ fn the_fence_at_the_target_is_needed() {
     });
 }
 
-/// The only engine of the source restarts after the move, and no peer can tell it the outcome.
+/// Tests that a restarted engine must delay requests until it knows the outcome of a key migration.
+/// Here, the old owner's only engine restarts after the migration, and can reach no peer.
 #[test]
 fn the_hold_at_the_start_is_needed() {
     expect_needed(
@@ -210,8 +214,8 @@ fn the_hold_at_the_start_is_needed() {
     );
 }
 
-/// A frozen pod is replaced and misses the move. Then it runs again, with its clients still
-/// connected.
+/// Tests that nodes must disconnect a peer with an outdated ring map. Here, a frozen pod is
+/// replaced and misses a key migration. Then the old pod runs again, and serves clients.
 #[test]
 fn hanging_up_on_stale_peers_is_needed() {
     expect_needed(Protection::StalePeers, plan, |mover| {
@@ -233,8 +237,9 @@ fn hanging_up_on_stale_peers_is_needed() {
     });
 }
 
-/// The source's next leader does not know which of the copied keys were deleted since. The operator
-/// orders the handover because of a report from before the election.
+/// Tests that a key migration must be tied to the Raft term of the source's leader. The next leader
+/// does not know which of the copied keys were deleted since. Here, the operator tries to complete
+/// the migration anyway, based on a report from before the election.
 #[test]
 fn the_term_of_the_source_is_needed() {
     expect_needed(Protection::SourceTerm, plan, |mover| {

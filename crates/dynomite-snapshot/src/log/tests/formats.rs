@@ -1,4 +1,5 @@
-//! Heads, segments and manifests as they are stored.
+//! Tests the stored formats of the log archive: its segments, the head objects that record their
+//! extent, and the log positions in backup manifests.
 
 use super::*;
 use crate::layout::{Found, find};
@@ -107,7 +108,8 @@ fn a_changed_cut_or_moved_segment_fails_and_gives_no_wrong_piece() {
         for at in 0..bytes.len() {
             let mut changed = bytes.clone();
             changed[at] ^= 0x81;
-            // Some changed bytes in a zstd frame do not change its content.
+            // A changed byte may go unnoticed in a compressed, unencrypted segment, because some
+            // bytes of a zstd frame do not affect its content.
             assert!(
                 fails(&chain(), &name, &changed) || (compressed && key_id.is_none()),
                 "{at}"

@@ -47,7 +47,8 @@ fn entry(term: u64, number: u64, millis: u64, effects: &[u8]) -> ArchivedEntry {
     }
 }
 
-/// The pieces before the first fault, and that fault.
+/// Decodes an archive segment in chunks of `chunk` bytes. Returns the log entries decoded before
+/// the first error, and that error.
 fn decode(
     chain: &Chain,
     name: &SegmentName,

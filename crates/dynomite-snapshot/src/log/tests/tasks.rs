@@ -1,5 +1,5 @@
-//! Windows, searches and retention, for a ring with two groups. Time is counted in hours, with one
-//! segment per hour.
+//! Tests the tasks on a log archive: listing the restorable periods, searching for a restore time,
+//! and retention. By default the ring has two tokens, and archives one segment per hour.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +25,8 @@ struct Ring {
     heads: Vec<(Chain, Head)>,
     now: u64,
     groups: Vec<u32>,
-    /// Entries and segments in each hour.
+    /// How many log entries each replica group writes in an hour. Each entry gets its own archive
+    /// segment.
     hourly: u64,
 }
 
@@ -48,7 +49,8 @@ impl Ring {
         ring
     }
 
-    /// Ends the current chains. New chains begin an hour later.
+    /// Leaves a gap in the archived log. The current chains of segments end, and new chains begin
+    /// an hour later.
     fn break_chains(&mut self) {
         self.now += 1;
         let name = ChainName::after(self.heads.first().map(|(it, _)| it.name), 0);
@@ -84,7 +86,8 @@ impl Ring {
         }
     }
 
-    /// Advances to this hour, and stores a backup. The name `derived` creates a derived backup.
+    /// Advances to this hour, and stores a backup. The name `derived` creates a backup that counts
+    /// as rebuilt from the archived log.
     fn backup(&mut self, hour: u64, name: &str) -> Directory {
         self.write_until(hour);
         let (place, id) = (
@@ -163,7 +166,8 @@ impl Ring {
         }
     }
 
-    /// Runs retention with a period of 16 hours. A period of 0 stands for a ring without a log.
+    /// Runs the deletion of expired backups and log segments, with a retention period of 16 hours.
+    /// A period of 0 stands for a ring that archives no log.
     fn retain(
         &mut self,
         count: Option<u32>,
@@ -229,8 +233,8 @@ fn windows_end_at_holes_and_a_search_names_the_nearest_times() {
 
 #[test]
 fn listings_grow_with_the_new_segments_and_not_with_the_week() {
-    // The short run has a tenth of the segments, in pages of a tenth of the size. So it needs as
-    // many listings as a segment every ten seconds would.
+    // The long test run archives a segment every ten seconds. The short run has a tenth of the
+    // segments, in pages of a tenth of the size, and so needs just as many listings.
     let (hourly, page) = if test_tier::is_long() {
         (360, 999)
     } else {
@@ -433,8 +437,8 @@ fn without_a_policy_only_the_log_and_its_own_backups_go() {
     });
     assert_eq!(gone, [derived, automatic[1].clone()].into());
     assert_eq!((ring.hours(), ring.count("/heads/")), (vec![[5, 30]], 2));
-    // A backup that is marked to be kept does not keep its log. The newest window is kept at any
-    // age.
+    // Marking a backup to be kept must not keep the archived log after it. The newest restorable
+    // period must be kept, however old it is.
     ring.retain(None, |order, _| {
         (order.now, order.in_use) = (at(999), [automatic[0].clone()].into());
     });

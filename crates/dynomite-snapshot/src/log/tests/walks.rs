@@ -1,4 +1,5 @@
-//! Replays of chains with overlaps, dead branches, holes and damage.
+//! Tests replays of an archived log whose segments overlap, are missing, are damaged, or hold
+//! entries of an abandoned Raft term.
 
 use std::collections::BTreeMap;
 
@@ -18,8 +19,8 @@ impl Segments {
         key
     }
 
-    /// Returns the replayed commands. The first download of each segment is interrupted after one
-    /// piece.
+    /// Replays the archived log up to `time`, and returns the replayed commands. The first download
+    /// of each segment is interrupted after one record.
     fn replay(
         &self,
         head: Option<Head>,
@@ -155,8 +156,8 @@ fn a_large_entry_is_resumed_only_from_the_same_segment() {
 proptest! {
     #[test]
     fn a_replay_gives_exactly_the_writes_up_to_its_time_or_fails(
-        // For each entry: the time since the previous entry, whether it writes, whether it starts a
-        // new term, and whether each of two uploaders runs.
+        // For each log entry: the time since the previous entry, whether it has a write, whether it
+        // starts a new Raft term, and whether each of two nodes uploads a segment after it.
         plan in prop::collection::vec((0..3_u64, any::<bool>(), 0..8_u8, [0..3_u8, 0..5_u8]), 2..40),
         (base, time) in any::<(prop::sample::Index, prop::sample::Index)>(),
         faults in prop::collection::vec(any::<(prop::sample::Index, bool)>(), 0..3),
