@@ -1,5 +1,5 @@
-//! `access.json`: an engine's users, and its TLS certificates and keys. The engine reloads the file
-//! when it changes, so unlike `dynomite.yml` it needs no restart.
+//! Defines `access.json`, the file with an engine's ACL users, TLS certificates and keys. The
+//! engine reloads this file when it changes, so unlike `dynomite.yml` it needs no restart.
 
 use serde::{Deserialize, Serialize};
 
@@ -19,15 +19,16 @@ pub struct AccessFile {
     #[serde(serialize_with = "revealed")]
     pub users: Hidden,
     /// Whether a client that has not authenticated acts as the default user, even if that user has
-    /// passwords. This lets you give the first password to applications one at a time.
+    /// passwords. This lets you introduce a password without downtime, by updating one application
+    /// at a time.
     pub allow_anonymous: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clients: Option<ClientTls>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peers: Option<PeerTls>,
-    /// The path of a Unix socket for the node's own programs. Its clients need neither TLS nor a
-    /// password. Loopback cannot be trusted in that way, because a service mesh forwards outside
-    /// connections from loopback.
+    /// The path of a Unix socket for the programs in the node's own pod. Its clients need neither
+    /// TLS nor a password. The loopback address cannot be trusted in that way, because a service
+    /// mesh forwards outside connections from that address.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local_socket: Option<String>,
 }
@@ -69,7 +70,8 @@ pub struct PeerTls {
     pub required: bool,
 }
 
-/// An engine's report under `access` in `/info`.
+/// What an engine reports about the `access.json` that it has loaded. It appears under `access` in
+/// the engine's `/info`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct AccessFacts {

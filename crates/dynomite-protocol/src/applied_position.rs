@@ -1,9 +1,11 @@
-//! Raft's `lastApplied`, which a store keeps among its data.
+//! Defines the applied position, which is Raft's `lastApplied`. A store keeps this position among
+//! its data.
 //!
 //! The position changes in the same atomic step as the data, so the store's files always have
 //! either the correct position or no position. The leader's store cannot keep an exact position,
 //! and neither can a store in the middle of a large write. In a
-//! [durable](crate::order::DesiredOrder::is_durable) ring, those stores keep a [`Bound`] instead.
+//! [durable](crate::order::DesiredOrder::is_durable) ring, those stores keep an approximate
+//! position instead, with a [`Bound`] that says how to read it.
 
 use std::fmt::Write as _;
 
@@ -11,9 +13,9 @@ use bytes::{Bytes, BytesMut};
 
 use crate::order::{EntryId, LogIndex, OrderPosition};
 
-/// The versions of the stored text. Format 2 adds the tally (counters of writes), and is written
-/// only by a ring that has had a home datacenter. Format 3 adds the [`Claim`], and is written only
-/// by a durable ring.
+/// The format versions of the stored text. Format 2 adds the write counters (`tally`), and only a
+/// ring that has had a home datacenter writes it. Format 3 adds the [`Claim`], and only a ring with
+/// `durability: Disk` writes it.
 const FORMAT: u64 = 1;
 const WITH_TALLY: u64 = 2;
 const WITH_CLAIM: u64 = 3;
@@ -21,25 +23,27 @@ const WITH_CLAIM: u64 = 3;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct AppliedPosition {
-    /// Identifies the full copy or the initial data from which this data descends. It must match
-    /// the id in the hard state. The id is needed because a copy includes its donor's applied
-    /// position, which a donor of an older release does not keep up to date.
+    /// Identifies the full copy or the initial data from which this data descends. The position is
+    /// valid only if this ID matches the one in the replica's Raft hard state. The check is needed
+    /// because a full copy includes its donor's applied position, and a donor of an older release
+    /// does not keep that position up to date.
     #[cfg_attr(feature = "serde", serde(rename = "lineage"))]
     pub data_id: u64,
     pub position: OrderPosition,
-    /// Absent unless the ring is durable.
+    /// What the store's files are further guaranteed to contain. `None` unless the ring has
+    /// `durability: Disk`.
     pub claim: Option<Claim>,
 }
 
-/// In a durable ring: what the store's files are guaranteed to contain, in addition to the entries
-/// up to their position.
+/// What the store's files are guaranteed to contain, in addition to the log entries up to their
+/// position. Used only with `durability: Disk`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "camelCase"))]
 pub struct Claim {
     pub bound: Bound,
-    /// The files have every entry that their replica has acknowledged, because the replica was
-    /// admitted to quorums and its store synced to disk.
+    /// Whether the files have every log entry that their replica has acknowledged. That is so if
+    /// the replica counted for quorums and its store synced to disk.
     #[cfg_attr(feature = "serde", serde(rename = "isWhole"))]
     pub has_all_confirmed: bool,
 }
@@ -51,7 +55,8 @@ pub struct Claim {
 pub enum Bound {
     #[default]
     Exact = 0,
-    /// The files may have further writes, which their replica has not confirmed.
+    /// The files may also have writes beyond the position, which their replica has not
+    /// acknowledged.
     AtLeast = 1,
     /// The replica was the leader in the position's term, so its files have all entries of that
     /// term.
@@ -68,8 +73,9 @@ impl AppliedPosition {
         self.claim.is_some_and(|it| it.has_all_confirmed)
     }
 
-    /// The entry by which these files are compared with those of other replicas: their last entry
-    /// from an elected leader. The files of a leader outrank those of all followers in its term.
+    /// The log entry that is used to decide which replica's files are the newest. It is the files'
+    /// last entry from an elected leader. The entry is raised for a leader's files, so that they
+    /// outrank those of all followers in its term.
     pub fn rank(&self) -> EntryId {
         let mut entry = self.position.elected;
         if self.bound() == Bound::Term {
@@ -78,9 +84,9 @@ impl AppliedPosition {
         entry
     }
 
-    /// How far a replica whose hard state has `data_id` can trust this position. If the ids differ,
-    /// the files are an unfinished copy or have lost their hard state. The position is then only a
-    /// lower bound in a durable ring, and `None` otherwise.
+    /// This position, as far as a replica whose Raft hard state has `data_id` can trust it. If the
+    /// IDs differ, the files are an unfinished copy or have lost their hard state. The result is
+    /// then only a lower bound with `durability: Disk`, and `None` otherwise.
     pub fn seen_from(self, data_id: u64) -> Option<Self> {
         if self.data_id == data_id {
             return Some(self);
@@ -116,15 +122,16 @@ impl AppliedPosition {
         all.into_iter().take(if format == FORMAT { 10 } else { 15 })
     }
 
-    /// The stored text. It has decimal numbers, so that an administrator can read it in the store.
+    /// Encodes the position as the text that the store keeps. The numbers are decimal, so that an
+    /// administrator can read them in the store.
     pub fn text(mut self) -> Bytes {
         let format = match self.claim {
             Some(_) => WITH_CLAIM,
             None if self.position.tally.is_empty() => FORMAT,
             None => WITH_TALLY,
         };
-        // Reserve enough capacity for the usual text, because a follower writes its position with
-        // every batch.
+        // Reserve enough capacity to avoid reallocation, because a follower encodes its position
+        // for every batch of writes.
         let mut text = BytesMut::with_capacity(256);
         let _ = write!(text, "{format}");
         for number in self.numbers(format) {

@@ -1,31 +1,31 @@
-//! Committed entries as an archive keeps them, so that the data of any moment can be rebuilt.
+//! Defines the form in which committed log entries are archived for point-in-time recovery.
 
 use bytes::Bytes;
 
 use crate::order::EntryId;
 
-/// The time at which a leader wrote an entry, and the ring's key layout at that time.
+/// The time at which a leader wrote a log entry, and how keys were sharded at that time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stamp {
     /// The time by the leader's clock: after the entry's writes were executed, and before they were
     /// answered.
     pub unix_millis: u64,
-    /// Identifies how keys are spread over groups. An entry can be replayed only onto a snapshot
-    /// with the same layout.
+    /// Identifies how keys are sharded over the tokens. An entry can be replayed only onto a
+    /// snapshot with the same layout.
     pub layout: u64,
 }
 
-/// A committed entry, without the replies to clients.
+/// A committed log entry as the archive stores it, without the replies to clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArchivedEntry {
     pub id: EntryId,
-    /// May be absent if the entry has no effects. An entry that has effects but no stamp cannot be
-    /// archived.
+    /// When the entry was written. May be absent if the entry has no commands in `effects`. An
+    /// entry that has commands but no time cannot be archived.
     pub stamp: Option<Stamp>,
-    /// Present in a repair entry, which sets the current values of all keys that this many
-    /// preceding entries wrote.
+    /// `Some(n)` if this entry repairs the replicas' data. It then sets the current values of all
+    /// keys that the `n` preceding entries wrote.
     pub repairs: Option<u64>,
-    /// The commands that a replica executes. They use the store's database numbers, not the
-    /// clients'.
+    /// The commands that a replica executes to apply the entry. They use the store's database
+    /// numbers, which can differ from the numbers that clients select.
     pub effects: Bytes,
 }

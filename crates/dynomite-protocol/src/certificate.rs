@@ -1,17 +1,18 @@
-//! The common name of an X.509 certificate, which says who its holder is.
+//! Reads the common name of an X.509 certificate, which identifies the certificate's holder.
 
 /// The first common name in the subject of a certificate in DER.
 pub fn common_name(der: &[u8]) -> Option<String> {
     common_names(der)?.into_iter().next()?
 }
 
-/// The common name, unless the subject has several. The operator signs no such certificate.
+/// The subject's common name; `None` if the subject has several. The operator never signs a
+/// certificate with several common names.
 pub fn sole_common_name(der: &[u8]) -> Option<String> {
     let [name] = <[_; 1]>::try_from(common_names(der)?).ok()?;
     name
 }
 
-/// An entry is `None` for a name that is not text.
+/// All common names in a certificate's subject. An entry is `None` for a name that is not text.
 fn common_names(der: &[u8]) -> Option<Vec<Option<String>>> {
     let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
     let names = certificate.subject().iter_common_name();

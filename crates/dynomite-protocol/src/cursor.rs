@@ -1,11 +1,11 @@
-//! The position of a reader in the log of a group (the replicas of one token).
+//! Defines a reader's position in the replicated log of one token.
 
 use std::fmt;
 use std::str::FromStr;
 
 use crate::order::{EntryId, LogIndex, OrderPosition, Term};
 
-/// The last entry that a reader has.
+/// A position in a replicated log: the last entry that a reader has received.
 ///
 /// It is serialised as text, because Kubernetes rounds 64-bit numbers. The texts of one log's
 /// cursors sort in log order.
@@ -13,7 +13,7 @@ use crate::order::{EntryId, LogIndex, OrderPosition, Term};
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(into = "String", try_from = "String"))]
 pub struct Cursor {
-    /// See [`OrderPosition::history`].
+    /// Identifies the log to which the entry belongs. See [`OrderPosition::history`].
     pub history: u64,
     pub entry: EntryId,
 }
@@ -22,8 +22,9 @@ pub struct Cursor {
 #[error("this is no position in a log")]
 pub struct InvalidCursor;
 
-/// The cursor of a reader that starts from a copy of a store. The copy may contain uncommitted
-/// entries. It is known to be valid once committed entries follow on from this cursor.
+/// The cursor of a reader that starts from a snapshot of a store. The snapshot may contain
+/// uncommitted entries. So it is known to be valid only once the reader has received committed
+/// entries that continue from this cursor.
 impl From<OrderPosition> for Cursor {
     fn from(position: OrderPosition) -> Self {
         Self {

@@ -5,9 +5,9 @@
 //!   holds the clients'   0   (records)          (overlays) 3 to 15   1    2
 //! ```
 //!
-//! The engine's own keys stay in databases 1 and 2, so every release reads a volume, backlog or
-//! copy in the same way. The log uses the store's numbers. Backups, and everything that users see,
-//! use the clients' numbers.
+//! The engine reserves the store's databases 1 and 2 for its own keys, so that every release reads
+//! a volume, a replication backlog or a copy in the same way. The replicated log uses the store's
+//! numbers. Backups, and everything that users see, use the clients' numbers.
 
 use std::fmt;
 use std::str::FromStr;
@@ -20,15 +20,17 @@ pub const ENGINE_DATABASES: u32 = 2;
 /// The prefix of an encoded [`QualifiedKey`].
 const QUALIFIER: &[u8] = b"\0dynomite:database:";
 
-/// A database by the number that it has in a store.
+/// A database number as the store uses it, which can differ from the number that clients select.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct StoreDatabase(pub u32);
 
 impl StoreDatabase {
     pub const ZERO: Self = Self(0);
-    /// Has the applied position and the engine's other records.
+    /// The database in which the engine keeps its own records, such as the last applied log
+    /// position.
     pub const RECORDS: Self = Self(1);
-    /// Has the values that local writes have changed, until those writes arrive in the home's log.
+    /// The database for provisional values in a datacenter that follows the home. It has the values
+    /// that locally acknowledged writes have changed, until those writes arrive in the home's log.
     pub const OVERLAYS: Self = Self(2);
 
     /// The store database for a database number in a backup. An imported file may have more than 16
@@ -53,7 +55,7 @@ impl StoreDatabase {
         }
     }
 
-    /// `None` if no client can select this database.
+    /// The number by which clients select this database; `None` if they cannot select it.
     pub fn for_clients(self) -> Option<Database> {
         Database::new(self.in_backup()?)
     }
@@ -66,7 +68,8 @@ impl fmt::Display for StoreDatabase {
 }
 
 /// A database that clients can select. Database 0 is sharded over the ring. Databases 1 to 15 are
-/// not sharded: they are stored on the replicas of one token, the first group.
+/// not sharded. They are all stored on the replicas of one token, which the code calls the first
+/// group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Database(u8);
 
@@ -111,8 +114,8 @@ impl Database {
 
 /// A key with its database.
 ///
-/// The log and other nodes get the encoded form. Keys of database 0 are unchanged in that form, as
-/// older releases expect.
+/// The encoded form is what the replicated log stores, and what is sent to other nodes. Keys of
+/// database 0 are unchanged in that form, as older releases expect.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct QualifiedKey(Bytes);
 
@@ -133,7 +136,7 @@ impl QualifiedKey {
         Self::split_encoded(&self.0)
     }
 
-    /// Decodes a borrowed key.
+    /// Splits an encoded key into its database and the plain key, without copying.
     pub fn split_encoded(encoded: &[u8]) -> (Database, &[u8]) {
         match encoded.strip_prefix(QUALIFIER) {
             Some([number @ ..Database::COUNT, key @ ..]) => (Database(*number), key),

@@ -1,11 +1,12 @@
-//! The peer protocol: one header line in front of each RESP message.
+//! Reads and writes the protocol between engines, which has one header line in front of each RESP
+//! message.
 //!
 //! ```text
 //!    $2014$ <id> <type> <flags> <version> <same_dc> *<n> <data: n bytes> *<payload length>\r\n<RESP>
 //! ```
 //!
-//! The payload ends where its RESP ends. Netflix's engine writes a wrong payload length when it
-//! passes on what came from another datacenter, so we write the length but never trust it.
+//! The payload ends where its RESP ends. We write the payload length but never trust it, because
+//! Netflix's engine writes a wrong length when it forwards a message from another datacenter.
 //!
 //! In unencrypted messages, Netflix's engine writes one letter as `data`, and ignores the field
 //! when it reads. Our engines use the field for the sequence number of a write (see
@@ -26,8 +27,8 @@
 //!      │ Numbers, data x<bits> ────────────────────────▶│   the hints for the next request
 //! ```
 //!
-//! On a link between datacenters, the first message asks for the peer's datacenter, because the
-//! list of seeds may be wrong:
+//! On a connection between datacenters, the first message asks for the peer's datacenter, because
+//! the configured list of peers may be wrong:
 //!
 //! ```text
 //!      │ PING, data h: "of which datacenter are you?" ─▶│
@@ -45,30 +46,31 @@ use crate::token::Token;
 /// The first word of every message between peers.
 pub const MAGIC: &[u8] = b"$2014$";
 
-/// The type of [`Kind::Numbers`]: the first type that Netflix's engine does not use.
+/// The message type number of [`Kind::Numbers`]. It is the first number that Netflix's engine does
+/// not use.
 const NUMBERS: u8 = 14;
-/// The type of [`Kind::Order`].
+/// The message type number of [`Kind::Order`].
 const ORDER: u8 = 15;
 
-/// Bytes of the longest header that is written.
+/// The maximum length of a header that this module writes, in bytes.
 const LONGEST_LINE: usize = 128 + MAX_RING;
 const _: () = assert!(MAX_INCARNATION <= MAX_RING);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Execute in the local store, without checking who owns the key.
+    /// A request that the receiver executes in its local store, without checking who owns the key.
     Request,
-    /// Distribute to the racks of the receiver's datacenter and answer with the reply of the
-    /// owner in the receiver's own rack.
+    /// A request that the receiver distributes to the racks of its datacenter. It answers with the
+    /// reply of the key's owner in its own rack.
     Forward,
     /// The answer to a `Request` or `Forward`, with the same id.
     Response,
     /// A control message without payload, only between our engines.
     Numbers,
-    /// A message of the consensus protocol that orders writes, as one RESP string. It is sent only
-    /// to engines that have sent a [`Tag::Order`].
+    /// A message of the Raft-like protocol that replicates writes, as one RESP string. It is sent
+    /// only to engines that have announced their support with a [`Tag::Order`].
     Order,
-    /// Gossip and everything else that has no RESP payload and is not acted on.
+    /// Any other message type, such as gossip. Such a message has no RESP payload, and is ignored.
     Other(u8),
 }
 
@@ -96,24 +98,26 @@ impl Kind {
     }
 }
 
-/// The information that our engines put in the `data` of a message.
+/// The information that our engines put in the `data` field of a message header.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Tag {
     /// No information. Netflix's engine never sends any.
     #[default]
     None,
-    /// "I number my writes": the first message of each side.
+    /// Announces that the sender gives its writes sequence numbers. It is the first message of each
+    /// side.
     Offer,
-    /// The ring of the connecting node, because an address can move to another ring. It is a
-    /// separate message, which older engines ignore.
+    /// The name of the connecting node's ring. The receiver needs it because an IP address can be
+    /// reused by another ring. It is sent in a separate message, which older engines ignore.
     Ring(Box<str>),
-    /// Identifies the coordinator; sent before the first number.
+    /// Identifies the coordinator, the node that received the writes from clients and numbers them.
+    /// It is sent before the first sequence number.
     Introduction(Box<Introduction>),
     Number(u64),
-    /// The coordinator has assigned all write numbers up to this one. A write among them that has
-    /// not arrived yet will never arrive.
+    /// The coordinator has assigned all sequence numbers up to this one. A write with such a number
+    /// that has not arrived yet will never arrive.
     Given(u64),
-    /// The clock of the accepting node, in milliseconds since its start.
+    /// The clock of the node that accepted the connection, in milliseconds since its start.
     Clock(u64),
     /// The next messages were sent at or after this time, by the accepting node's clock.
     Sent(u64),
@@ -125,16 +129,16 @@ pub enum Tag {
     Clients(u64),
     /// How many writes the accepting node's store has missed.
     Missing(u64),
-    /// The accepting node supports leader-based replication (one order), and is in this state. It
-    /// sends this tag before its `Offer`, and after each change of the state.
+    /// The accepting node supports leader-based replication, and is in this state. It sends this
+    /// tag before its `Offer`, and after each change of the state.
     Order(OrderState),
     /// Hints that apply to the next request.
     Hints(ExecutionHints),
 }
 
-/// Optimisations that a coordinator allows for one request. Each engine on the request's path
-/// passes the hints on. An engine of an older release drops them, and the request then runs without
-/// the optimisations.
+/// Optimisations that are allowed for one request, as decided by the node that received it from the
+/// client. Each engine on the request's path passes the hints on. An engine of an older release
+/// drops them, and the request then runs without the optimisations.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ExecutionHints {
     /// The store may reply in RESP3. Such a reply [is marked](crate::resp::reply::mark_as_resp3).
@@ -165,21 +169,23 @@ impl ExecutionHints {
 /// Whether a replica accepts requests that go through the leader of its token.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum OrderState {
-    /// The replica uses classical replication: coordinators send each write to it directly.
+    /// The replica uses leaderless replication. The node that receives a write sends it to each
+    /// replica directly.
     #[default]
     Off,
-    /// The replica uses leader-based replication but cannot serve now, so the coordinator should
-    /// try another rack.
+    /// The replica uses leader-based replication but cannot serve now, so the sender should try
+    /// another rack.
     Unavailable,
     Serving,
 }
 
-/// The coordinator and token that the write numbers on a connection belong to.
+/// Tells the receiver which node assigns the sequence numbers of the writes on a connection, and
+/// for which token. That node is the coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Introduction {
     /// The token whose writes are numbered.
     pub token: Token,
-    /// The highest number assigned so far; 0 before the first write.
+    /// The highest sequence number assigned so far; 0 before the first write.
     pub given: u64,
     /// The coordinator's incarnation, which identifies one run of its engine: letters, digits, `-`
     /// and `_`.
@@ -251,7 +257,8 @@ impl Introduction {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Header {
-    /// Unique per sending process; a response echoes it.
+    /// The message's ID, which is unique within the sending process. A response has the ID of its
+    /// request.
     pub id: u64,
     pub kind: Kind,
     pub encrypted: bool,
@@ -283,24 +290,26 @@ impl RawHeader {
     }
 }
 
-/// Bytes that are not the peer protocol; the connection cannot be used any longer.
+/// The peer has sent bytes that are not the peer protocol. The connection cannot be used any
+/// longer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PeerProtocolError {
     #[error("no message in {MAX_PEER_GARBAGE} bytes")]
     Garbage,
 }
 
-/// A header under construction. It is written by hand because every message has one, and `format!`
-/// would cost more than all other work on a small message.
+/// A message header under construction. It is formatted by hand because every message has one, and
+/// `format!` would cost more than all other work on a small message.
 ///
-/// [`LONGEST_LINE`] holds four numbers of twenty digits, a name and the separators.
+/// The buffer size, [`LONGEST_LINE`], is enough for four numbers of twenty digits, a name and the
+/// separators.
 struct HeaderLine {
     bytes: [u8; LONGEST_LINE],
     len: usize,
 }
 
 impl HeaderLine {
-    /// The header up to the length of its `data`.
+    /// Writes the start of a header, up to where the length of its `data` field follows.
     fn begin(id: u64, kind: Kind, encrypted: bool, same_dc: bool) -> Self {
         let mut line = Self {
             bytes: [0; LONGEST_LINE],
@@ -315,7 +324,7 @@ impl HeaderLine {
         line
     }
 
-    /// The header after its `data`.
+    /// Writes the end of a header, which follows its `data` field and has the payload length.
     fn end(&mut self, payload: u64) {
         self.put(b" *");
         self.number(payload);
@@ -337,7 +346,8 @@ impl HeaderLine {
         self.put(write::digits(number, &mut [0; 20]));
     }
 
-    /// Length and text of a `data` field: a letter and a number.
+    /// Writes a `data` field that consists of a letter and a number, preceded by the field's
+    /// length.
     fn counted(&mut self, letter: u8, number: u64) {
         let digits = number.checked_ilog10().map_or(1, |log| log + 1);
         self.number(u64::from(1 + digits));
@@ -345,7 +355,7 @@ impl HeaderLine {
         self.number(number);
     }
 
-    /// Length and text of a `data` field: a letter and a name.
+    /// Writes a `data` field that consists of a letter and a name, preceded by the field's length.
     fn named(&mut self, letter: &[u8], name: &str) {
         let name = &name.as_bytes()[..name.len().min(MAX_RING)];
         self.number(1 + name.len() as u64);
@@ -404,7 +414,8 @@ impl HeaderParser {
             kind: fields.kind,
             encrypted: fields.encrypted,
             same_dc: fields.same_dc,
-            // In an encrypted message, `data` may hold an encryption key instead of a tag.
+            // Do not parse the `data` of an encrypted message as a tag, because it may hold an
+            // encryption key.
             tag: if fields.encrypted {
                 Tag::None
             } else {
@@ -435,7 +446,7 @@ impl HeaderParser {
     ) -> Result<Option<T>, PeerProtocolError> {
         loop {
             let Some(at) = find(buffer, MAGIC) else {
-                // The buffer may end with the first bytes of the magic.
+                // Keep the last few bytes, because they may be the beginning of `MAGIC`.
                 let keep = buffer.len().min(MAGIC.len() - 1);
                 self.skip(buffer, buffer.len() - keep)?;
                 return Ok(None);
@@ -474,7 +485,7 @@ fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {
         .position(|window| window == wanted)
 }
 
-/// A header at the front of a buffer.
+/// The parsed fields of the header at the front of a buffer.
 struct Fields {
     id: u64,
     kind: Kind,
@@ -482,7 +493,7 @@ struct Fields {
     same_dc: bool,
     data: Range<usize>,
     payload: u64,
-    /// Bytes of the header.
+    /// The length of the header in bytes.
     length: usize,
 }
 
@@ -491,7 +502,7 @@ enum Stop {
     Wrong,
 }
 
-/// Reads a header that begins with the magic.
+/// Parses a header from bytes that begin with [`MAGIC`].
 fn fields(bytes: &[u8]) -> Result<Fields, Stop> {
     let mut cursor = Cursor {
         bytes,
@@ -550,7 +561,8 @@ impl Cursor<'_> {
         self.number()
     }
 
-    /// Reads a number of at least one digit, once its end has arrived.
+    /// Reads a number of at least one digit. Fails with `Stop::End` until the byte after its last
+    /// digit has arrived.
     fn number(&mut self) -> Result<u64, Stop> {
         let start = self.at;
         let mut value = 0_u64;

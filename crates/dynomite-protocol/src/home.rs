@@ -1,5 +1,5 @@
-//! Linked datacenters that follow a home datacenter: an engine's configuration for them, and its
-//! reports.
+//! Defines the types for replication across datacenters: the engine's setting that says which
+//! datacenter is the home, and what the engine reports about that replication.
 //!
 //! A token has one log in all datacenters. The replicas of the *home* elect its leader, and the replicas
 //! elsewhere read its committed entries. `docs/internals/datacenters.md` has the design.
@@ -17,28 +17,30 @@ use crate::token::Token;
 /// replica of the same token in another datacenter. That datacenter's name and a line feed follow.
 pub const CHANNEL_MARK: u8 = b'@';
 
-/// The bit widths of the parts of a term's counter. From the highest bits down, the parts are:
-/// epoch, home, election number, and heir (the next home during a handover).
+/// The bit widths of the parts of a Raft term's counter. From the highest bits down, the parts are:
+/// the home's epoch (which grows with each change of the home), the home's ID, the election number,
+/// and the ID of the next home during a handover.
 const ID_BITS: u32 = 14;
 const ELECTION_BITS: u32 = 22;
 const HOME_SHIFT: u32 = ID_BITS + ELECTION_BITS;
 const EPOCH_SHIFT: u32 = HOME_SHIFT + ID_BITS;
 
-/// The highest epoch that fits into a term.
+/// The highest epoch number of a home that fits into a Raft term's counter.
 pub const MAX_EPOCH: u16 = (1 << ID_BITS) - 1;
 
 fn part(counter: u64, shift: u32) -> u16 {
     u16::try_from(counter >> shift & u64::from(MAX_EPOCH)).unwrap_or_default()
 }
 
-/// A short number for the name of a datacenter. Two names with the same number cannot be linked.
+/// A 14-bit hash of a datacenter's name, which identifies the datacenter in Raft terms. Two
+/// datacenters whose names have the same hash cannot be linked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct DatacenterId(u16);
 
 impl DatacenterId {
-    /// Hashes the name. The formula must never change, because saved terms contain the result. It
-    /// never gives 0.
+    /// Hashes the name; the result is never 0. The formula must never change, because the Raft
+    /// terms on disk contain the result.
     pub fn of(name: &str) -> Self {
         let digest = Sha256::digest(name);
         Self(u16::from_be_bytes([digest[0], digest[1]]) % MAX_EPOCH + 1)
@@ -60,7 +62,8 @@ impl DatacenterId {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Epoch {
-    /// 0 until a home has been configured.
+    /// The epoch's number, which grows with each change of the home. It is 0 until a home has been
+    /// configured.
     pub number: u16,
     pub home: DatacenterId,
 }
@@ -70,7 +73,8 @@ impl Epoch {
         self.number > 0
     }
 
-    /// A term without a leader, below all elections of this epoch.
+    /// The lowest Raft term of this epoch. It has no leader, and sorts before the terms of all
+    /// elections in the epoch.
     pub fn start(self) -> Term {
         Term {
             counter: u64::from(self.number) << EPOCH_SHIFT | u64::from(self.home.0) << HOME_SHIFT,
@@ -90,13 +94,13 @@ impl Term {
         }
     }
 
-    /// If this term is a handover: the datacenter that becomes the next home. The leader of a
-    /// handover term executes no requests.
+    /// The datacenter that becomes the next home, if this term was started to hand the home role
+    /// over. The leader of such a term executes no requests.
     pub fn heir(self) -> Option<DatacenterId> {
         Some(DatacenterId(part(self.counter, 0))).filter(|it| it.0 != 0 && self.epoch().is_named())
     }
 
-    /// The term's election number, which restarts in each epoch.
+    /// The term's election number. Counting starts again with each change of the home (each epoch).
     pub fn election(self) -> u64 {
         if self.epoch().is_named() {
             (self.counter - self.epoch().start().counter) >> ID_BITS
@@ -105,7 +109,7 @@ impl Term {
         }
     }
 
-    /// The term of the same epoch that is `elections` elections later.
+    /// The term that is `elections` elections later, with the same home and epoch.
     #[must_use]
     pub fn later_by(self, elections: u64) -> Self {
         let epoch = self.epoch();
@@ -118,7 +122,8 @@ impl Term {
         Self { counter, ..self }
     }
 
-    /// The counter of the next election, which is in this term's epoch or in a later one.
+    /// The term counter for the next election, which is held in `epoch`. That must be this term's
+    /// epoch or a later one. `heir` is the next home, if the election starts a handover.
     pub fn next_counter(self, epoch: Epoch, heir: Option<DatacenterId>) -> u64 {
         if !epoch.is_named() {
             return self.counter.saturating_add(1);
@@ -128,7 +133,8 @@ impl Term {
     }
 }
 
-/// The home that a ring's spec sets.
+/// The datacenter that a ring's spec sets as the home, with the epoch number that the spec gives
+/// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DesiredHome {
     name: ArrayString<63>,
@@ -137,7 +143,8 @@ pub struct DesiredHome {
 }
 
 impl DesiredHome {
-    /// `None` if the name is too long, or the epoch is not from 1 to [`MAX_EPOCH`].
+    /// Returns `None` if the datacenter's name is too long, or `epoch` is not from 1 to
+    /// [`MAX_EPOCH`].
     pub fn new(datacenter: &str, epoch: u16, is_forced: bool) -> Option<Self> {
         (1..=MAX_EPOCH).contains(&epoch).then_some(Self {
             name: ArrayString::from(datacenter).ok()?,
@@ -157,7 +164,7 @@ impl DesiredHome {
         self.epoch
     }
 
-    /// Whether the new home starts its epoch without a handover from the current home.
+    /// Whether the new home takes over by force, without a handover from the current home.
     pub fn is_forced(&self) -> bool {
         self.is_forced
     }
@@ -194,19 +201,19 @@ impl<'de> serde::Deserialize<'de> for DesiredHome {
     }
 }
 
-/// Running totals of the writes up to an entry, counted since a home was first configured. They are
-/// used only for reports.
+/// Running totals of the writes up to a log entry, counted since a home was first configured. They
+/// are used only for reports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "camelCase"))]
 pub struct Tally {
     pub writes: u64,
-    /// The bytes that the entries of these writes take up in a backlog.
+    /// The bytes that the log entries of these writes take up in the replication backlog.
     pub bytes: u64,
     /// When the last of these writes was executed, in milliseconds since 1970.
     pub written_at: u64,
-    /// The counter of [`Epoch::start`] for the last forced promotion. `fork_writes` counts the
-    /// writes before that promotion.
+    /// Identifies the last time that a datacenter became the home by force. It is the term counter
+    /// from that epoch's [`Epoch::start`]. `fork_writes` counts the writes before that takeover.
     pub fork: u64,
     pub fork_writes: u64,
 }
@@ -228,35 +235,39 @@ pub enum HomeRole {
     HandingOver,
     /// The datacenter's replicas read the home's log.
     Following,
-    /// The datacenter still follows, and requests a handover as soon as most of its replicas have
-    /// caught up.
+    /// The datacenter is about to become the home. It still follows the old home, and requests a
+    /// handover as soon as most of its replicas have caught up.
     TakingOver,
 }
 
-/// An engine's report on the datacenters of its token.
+/// What an engine reports about the replication of its token across datacenters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "camelCase", default))]
 pub struct HomeFacts {
     pub role: HomeRole,
-    /// The current epoch, which may be earlier or later than the spec's.
+    /// The home and its epoch number as the engine currently knows them. The epoch may be earlier
+    /// or later than the one in the spec.
     pub epoch: Epoch,
     /// When the newest write in this replica was executed, in milliseconds since 1970; 0 if unknown.
     pub last_write_at: u64,
-    /// Whether the store may have data that the home does not have. If so, its files must be kept
-    /// when it copies the home.
+    /// Whether the store may have data that the home does not have. If so, the store's files must
+    /// be kept when the node copies the home's data.
     pub has_own_data: bool,
-    /// Whether the home's log began with other data than this replica's log, as after a join or a restore.
+    /// Whether the home's log began with other initial data than this replica's log. That happens
+    /// when a ring with its own data joins a home, or after a restore.
     pub has_other_base: bool,
     /// Whether the home is connected to a datacenter that this replica cannot reach. A switchover
     /// to this replica's datacenter would cut that datacenter off.
     pub misses_datacenter: bool,
-    /// After a forced promotion: its epoch, and the number of writes that this replica had but the
-    /// new home did not. The engine still reports them after it has copied the new home.
+    /// After another datacenter has become the home by force: the new home's epoch, and the number
+    /// of writes that this replica had but the new home did not. The engine still reports this
+    /// after it has copied the new home's data.
     pub undelivered: Option<(Epoch, u64)>,
     /// The datacenters from which the engine has received messages since it started.
     pub remotes: Vec<RemoteFacts>,
-    /// Absent for engines of older releases, and for a store that does not support local writes.
+    /// The state of the writes that this datacenter acknowledges without waiting for the home.
+    /// Absent for engines of older releases, and for a store that does not support such writes.
     pub local_writes: Option<LocalWriteFacts>,
 }
 
@@ -266,27 +277,29 @@ pub struct HomeFacts {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "camelCase", default))]
 pub struct LocalWriteFacts {
-    /// Whether the replica answers plain writes locally now.
+    /// Whether the replica currently acknowledges simple writes itself, without waiting for the
+    /// home.
     pub is_on: bool,
     /// The local writes that have not yet appeared in the home's log, and the memory that they use.
     pub pending: u64,
     pub pending_bytes: u64,
     /// The age of the oldest pending write.
     pub oldest_millis: u64,
-    /// The number of keys that these writes changed, and that still wait for their value from the
-    /// home.
+    /// The number of keys that the local writes have changed, and whose final value has not yet
+    /// arrived from the home.
     pub waiting_keys: u64,
     /// Local writes that lost a conflict with a write of another datacenter, since the engine's
     /// start.
     pub overwritten: u64,
     /// Writes that this replica has refused since its start, because too many were pending.
     pub refused: u64,
-    /// Why local writes cannot be executed here, or why the home refuses them; empty otherwise.
+    /// Why this replica cannot acknowledge writes locally, or why the home refuses those writes;
+    /// empty otherwise.
     pub obstacle: String,
 }
 
 impl HomeFacts {
-    /// Whether the replica gets its entries from another datacenter.
+    /// Whether the replica gets its log entries from another datacenter.
     pub fn follows(&self) -> bool {
         matches!(self.role, HomeRole::Following | HomeRole::TakingOver)
     }
@@ -301,18 +314,19 @@ pub struct RemoteFacts {
     pub datacenter: String,
     /// How long the remote replica has been unreachable; absent while it is reachable.
     pub silent_seconds: Option<u64>,
-    /// The current epoch in the remote datacenter.
+    /// The home and its epoch number, as the remote datacenter currently knows them.
     pub epoch: Epoch,
-    /// If one of the two datacenters is the home: how far the other lags behind it. Absent if
-    /// neither is the home, or if their logs cannot be compared, as before the first copy.
+    /// How far the following datacenter lags behind the home. Absent if neither of the two
+    /// datacenters is the home. Also absent if their logs cannot be compared, as before the first
+    /// full copy.
     pub lag: Option<RemoteLag>,
-    /// Whether the remote replica had more writes of the same history than this replica, at the
-    /// last contact.
+    /// Whether the remote replica had more writes of the same log than this replica, at the last
+    /// contact.
     pub is_ahead: bool,
-    /// The [rank](crate::store::Release::rank) of the oldest store release in the remote datacenter
-    /// at the last contact; 0 if unknown.
+    /// The oldest store release in the remote datacenter at the last contact, as its sortable
+    /// [rank](crate::store::Release::rank); 0 if unknown.
     pub store_rank: u32,
-    /// The modules of that store.
+    /// The Redis modules of that oldest store.
     #[cfg_attr(
         feature = "serde",
         serde(default, skip_serializing_if = "Modules::is_empty")
@@ -322,8 +336,8 @@ pub struct RemoteFacts {
     /// the last contact.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub knows_databases: bool,
-    /// The remote datacenter's [first group](crate::order::DesiredOrder::first_group) at the last
-    /// contact.
+    /// The token whose replicas hold databases 1 to 15 in the remote datacenter (its [first
+    /// group](crate::order::DesiredOrder::first_group)), at the last contact.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub first_group: Option<Token>,
 }
@@ -335,10 +349,11 @@ pub struct RemoteLag {
     pub writes: u64,
     /// The age of the oldest write that may be missing.
     pub millis: u64,
-    /// At the home: the share of the backlog that these writes fill, which is above 100 after an overflow.
+    /// The percentage of the replication backlog that the missing writes fill; above 100 once the
+    /// backlog has overflowed. Only the home reports this.
     pub backlog_percent: Option<u64>,
-    /// At the home, while the follower receives nothing: the time until the backlog overflows, at
-    /// the write rate so far.
+    /// The time until the replication backlog overflows, at the write rate so far. Only the home
+    /// reports this, and only while the following datacenter receives nothing.
     pub overflow_seconds: Option<u64>,
 }
 

@@ -1,5 +1,5 @@
-//! Dynomite's formats and protocols, without IO: hashes, tokens, rings, RESP, the peer protocol,
-//! `dynomite.yml` and seeds lists.
+//! Implements Dynomite's formats and protocols, without IO. This includes key hashes, tokens, RESP,
+//! the protocol between engines, `dynomite.yml` and the lists of peers ("seeds").
 //!
 //! | files, in reading order | contents |
 //! |---|---|
@@ -26,9 +26,9 @@
 //! | `backoff` | exponential backoff between retries |
 //! | `limits` | limits of the parsers |
 //!
-//! Everything here is a pure function or an incremental parser over bytes. Nothing allocates by a
-//! size that a peer merely declared: buffers grow with the bytes that arrived, and every parser
-//! takes its [`limits`] as an argument.
+//! Everything here is a pure function or an incremental parser over bytes. No parser allocates
+//! memory for a size that a peer has merely declared. Buffers grow only with the bytes that have
+//! arrived, and every parser takes its [`limits`] as an argument.
 
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]

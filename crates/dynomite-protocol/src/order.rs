@@ -1,8 +1,8 @@
-//! Leader-based replication of a token's writes ("one order"): its settings, and what engines
-//! report about it to sidecars and the operator.
+//! Defines the settings for leader-based replication of a token's writes, and what engines report
+//! about it to sidecars and the operator. The code calls this replication mode "one order".
 //!
-//! One replica of a token, the leader, executes the writes and numbers their effects as entries of
-//! a log. The other replicas apply the entries. The protocol itself is in `dynomite-order`.
+//! One replica of a token, the leader, executes the writes and appends the resulting changes to a
+//! log. The other replicas apply the log's entries. The protocol itself is in `dynomite-order`.
 
 use std::fmt;
 use std::ops::Add;
@@ -12,49 +12,58 @@ use crate::home::{DesiredHome, HomeFacts, Tally};
 use crate::rescale::RescaleFacts;
 use crate::token::Token;
 
-/// The HTTP header with which a seeds provider turns on one order. Its value is a [`DesiredOrder`].
+/// The HTTP header that turns on leader-based replication. The sidecar sets it when the engine
+/// polls for its list of peers. Its value is a [`DesiredOrder`].
 pub const ORDER_HEADER: &str = "dynomite-order";
 
-/// The HTTP header with which a seeds provider sets the feed address: the loopback address at which
-/// the engine acts as a Redis primary. A follower's store replicates from this address.
+/// The HTTP header with which the sidecar, when the engine polls it for peers, sets the feed
+/// address. That is the loopback address at which the engine acts as a Redis primary. A follower's
+/// store replicates from this address.
 pub const FEED_HEADER: &str = "dynomite-store-feed";
 
-/// The key in which a follower's store keeps its applied position. Clients cannot access it.
+/// The key in which a follower's store keeps its last applied log position. Clients cannot access
+/// it.
 pub const POSITION_KEY: &str = "dynomite.io/position";
 
-/// The key of the *ledger*, which records which local writes of other datacenters have been applied
-/// to the data. It is stored next to the applied position.
+/// The key of the *ledger*. Other datacenters acknowledge some writes themselves ("local writes"),
+/// and deliver them to the home later. The ledger records which of those writes have been applied.
+/// It is stored next to `POSITION_KEY`.
 pub const LEDGER_KEY: &str = "dynomite.io/delivered";
 
-/// The key that records rescues. A rescue restores a key that the home has expired, with a value
-/// that already contains some local writes. Those writes must not be applied to that key again.
-/// It is stored next to the ledger.
+/// The key that records *rescues*; it is stored next to the ledger. In a rescue, another datacenter
+/// restores a key that has expired in the home. The restored value already contains some of that
+/// datacenter's local writes, so those writes must not be applied to the key again.
 pub const RESCUED_KEY: &str = "dynomite.io/rescued";
 
-/// The keys that are updated together with the data when local writes are delivered to the home.
+/// The engine's own keys that are updated together with the data, when another datacenter delivers
+/// its local writes to the home.
 pub const DELIVERY_KEYS: [&str; 2] = [LEDGER_KEY, RESCUED_KEY];
 
-/// Whether this is the name of one of the engine's own keys in its records database.
+/// Whether this is one of the keys that the engine keeps for itself, in the store's database 1.
 #[must_use]
 pub fn is_engine_key(name: &[u8]) -> bool {
     name == POSITION_KEY.as_bytes() || DELIVERY_KEYS.iter().any(|it| name == it.as_bytes())
 }
 
-/// The file name prefix of the journal of local writes. Its files are in the backlog's folder.
+/// The file name prefix of the journal, which is the queue of local writes that wait for the home.
+/// Its files are in `BACKLOG_FOLDER`.
 pub const JOURNAL_PREFIX: &str = "pending-";
 
-/// The environment variable that sets the directory for an engine's votes and its backlog.
+/// The environment variable that sets the directory for an engine's Raft votes and its replication
+/// backlog.
 pub const LOG_DIR_VARIABLE: &str = "DYNOMITE_LOG_DIR";
 /// The name of that directory on a node's data volume. `BACKLOG_FOLDER` is inside it.
 pub const LOG_FOLDER: &str = "log";
 pub const BACKLOG_FOLDER: &str = "backlog";
 
-/// One period of leadership. Terms are ordered by counter, then by leader.
+/// A Raft term, which is one period of leadership. Terms are ordered by `counter`, then by
+/// `leader`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Term {
-    /// Grows with each election; 0 for a replica that leads without an election. With a home
-    /// datacenter, its bits also hold the epoch, the home, and the next home during a handover.
+    /// Grows with each election; 0 for a replica that leads without an election. If the ring has a
+    /// home datacenter, the counter's bits also identify the home, how often the home has changed,
+    /// and the next home during a handover.
     pub counter: u64,
     /// A random number that the leader chooses, so that no term has two leaders.
     pub leader: u64,
@@ -77,9 +86,9 @@ impl LogIndex {
     /// Stands for the data before the first entry.
     pub const ZERO: Self = Self(0);
     pub const MAX: Self = Self(u64::MAX);
-    /// More entries than a term can have: 100,000 a second for five years. When the leader of a
-    /// durable ring has crashed, its last index is unknown, so its log continues this many entries
-    /// after its term's first entry.
+    /// An upper bound on the number of entries in one term: 100,000 a second for five years. It is
+    /// needed with `durability: Disk`, where the last index of a crashed leader is unknown. That
+    /// leader's log then continues this many entries after the first entry of its term.
     pub const TERM_SPAN: u64 = 1 << 44;
 
     /// How many entries this index is ahead of `earlier`; 0 if it is not ahead.
@@ -87,7 +96,7 @@ impl LogIndex {
         self.0.saturating_sub(earlier.0)
     }
 
-    /// The index that is `entries` earlier, or [`ZERO`](Self::ZERO).
+    /// The index that is `entries` earlier, but at least [`ZERO`](Self::ZERO).
     #[must_use]
     pub fn back(self, entries: u64) -> Self {
         Self(self.0.saturating_sub(entries))
@@ -110,16 +119,16 @@ pub struct EntryId {
     pub number: LogIndex,
 }
 
-/// A position in a log. In a heartbeat, it is the end of the log. In a report, it is the last entry
-/// that the store has executed.
+/// A position in a token's replicated log. In a heartbeat between replicas, it is the end of the
+/// log. In a report to the sidecar, it is the last entry that the store has executed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct OrderPosition {
-    /// Identifies the log's first election; 0 before that election. Only positions with the same
-    /// history can be compared.
+    /// Identifies the log, by its first election; 0 before that election. Only positions with the
+    /// same `history` can be compared.
     pub history: u64,
-    /// Identifies the data before the first entry. Stores with the same base and the same last entry
-    /// are equal.
+    /// Identifies the data that existed before the log's first entry. Stores with the same `base`
+    /// and the same last entry have equal data.
     pub base: u64,
     pub term: Term,
     /// The number of the last entry.
@@ -134,8 +143,8 @@ pub struct OrderPosition {
     /// Whether the replica is the leader, or keeps up with its leader's entries.
     #[cfg_attr(feature = "serde", serde(rename = "level"))]
     pub in_sync: bool,
-    /// Only in a report of received writes: the last entry that the replica acknowledged on
-    /// receipt, but that its store has not yet applied.
+    /// The last entry that the replica has acknowledged on receipt, although its store has not
+    /// applied it yet. Set only in a node's report of the writes that it has received.
     #[cfg_attr(
         feature = "serde",
         serde(default, skip_serializing_if = "Option::is_none")
@@ -157,13 +166,14 @@ impl OrderPosition {
         }
     }
 
-    /// How many entries `other` is ahead; at least 1 if it is ahead at all.
+    /// By how many entries `other` is ahead of this position. The result is 0 if it is not ahead,
+    /// and otherwise at least 1.
     pub fn lags(&self, other: &Self) -> u64 {
         let is_ahead = (other.elected, other.last) > (self.elected, self.last);
         match other.last.since(self.last) {
             _ if !is_ahead => 0,
-            // The last index of a crashed leader is only an upper bound (see `TERM_SPAN`), so the
-            // real lag is unknown.
+            // Report a lag of 1, because the real lag is unknown. So large a difference comes from
+            // a crashed leader, whose last index is only an upper bound (see `TERM_SPAN`).
             entries if entries > LogIndex::TERM_SPAN / 2 => 1,
             entries => entries.max(1),
         }
@@ -173,10 +183,12 @@ impl OrderPosition {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum OrderRole {
-    /// One order is off on this replica: coordinators send their writes to each replica directly.
+    /// Leader-based replication is off. The node that receives a write sends it to each replica
+    /// directly.
     #[default]
     Classical,
-    /// One order is on, but the replica has no leader: it is on standby, or an election is running.
+    /// Leader-based replication is on, but the replica has no leader. It is on standby, or an
+    /// election is running.
     Waiting,
     /// The replica applies the entries of a leader.
     Follower,
@@ -184,7 +196,7 @@ pub enum OrderRole {
     Leader,
 }
 
-/// An engine's report on the order of its token.
+/// What an engine reports about the leader-based replication of its token.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "camelCase", default))]
@@ -193,9 +205,9 @@ pub enum OrderRole {
     reason = "independent facts, not states of one machine"
 )]
 pub struct OrderFacts {
-    /// Whether the seeds provider asks for one order.
+    /// Whether the sidecar has told the engine to use leader-based replication.
     pub wanted: bool,
-    /// Why one order cannot start although it is wanted; empty otherwise.
+    /// Why leader-based replication cannot start although it is wanted; empty otherwise.
     pub obstacle: String,
     pub role: OrderRole,
     /// The rack of the replica's leader, which may be the replica itself; empty without a leader.
@@ -206,34 +218,36 @@ pub struct OrderFacts {
     /// first.
     pub admitted: bool,
     /// Whether the replica has been without a majority for so long that it fails `DC_QUORUM`
-    /// requests. In a classical ring, engines of release 0.5 or older never report this.
+    /// requests. In a leaderless ring, engines of release 0.5 or older never report this.
     pub refuses_quorum: bool,
-    /// Whether there is a token of which the node reaches no replica or, in a classical ring, too
-    /// few replicas for its consistency level. Also reported while the order is off.
+    /// Whether the node cannot reach any replica of some token. In a leaderless ring, also true if
+    /// it reaches too few of them for its consistency level. This is reported in both replication
+    /// modes.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub misses_token: bool,
     /// The racks of the replicas that can currently vote for a leader, including this replica's
     /// rack. Only a leader reports them, and engines of older releases do not.
     pub voters: Option<Vec<String>>,
     /// For how many seconds all missing voters have been unreachable, or unable to save a vote;
-    /// absent if no voter is missing. Restarted replicas stop waiting for admission when this time
-    /// reaches [`DesiredOrder::wait`].
+    /// absent if no voter is missing. Restarted replicas wait for those voters before they count
+    /// for a majority again. They stop waiting when this time reaches [`DesiredOrder::wait`].
     pub unheard_seconds: Option<u64>,
-    /// Whether most other replicas serve and answer this node, but send it nothing. That means that
-    /// they have removed the node from their peers, or cannot connect to it. Also reported while
-    /// the order is off.
+    /// Whether the other replicas seem to have dropped this node. Most of them serve and answer
+    /// this node, but send it nothing of their own. So they have removed the node from their peers,
+    /// or cannot connect to it. This is reported in both replication modes.
     pub dropped: bool,
-    /// The log position of the replica's store; absent while the order is off, or the store's data
-    /// is unknown.
+    /// The log position of the replica's store. Absent while leader-based replication is off, or
+    /// the store's data is unknown.
     pub position: Option<OrderPosition>,
-    /// Whether only a full copy can bring the store in sync with its leader's. Until then, other
-    /// racks answer its requests.
+    /// Whether only a full resync can bring the store in sync with the leader's store. Until then,
+    /// other racks answer the node's requests.
     pub needs_copy: bool,
     /// Whether the store has rejected a command that its leader replicated, as an older release of
     /// the store does with a newer command. `needs_copy` is set too, but the lasting fix is a newer
     /// store.
     pub cannot_repeat: bool,
-    /// Absent until the store rejects a replicated command, and for engines of older releases.
+    /// Statistics on the replicated commands that the store has rejected. Absent until the first
+    /// rejection, and for engines of older releases.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub rejections: Option<Box<Rejections>>,
     /// Whether the replica has diverged: it is in contact with a leader that has no majority, and
@@ -243,10 +257,11 @@ pub struct OrderFacts {
     /// By how many milliseconds the node's clock is ahead of most other replicas; 0 if that is at
     /// most a second.
     pub clock_ahead_ms: i64,
-    /// Keys for which a write at `DC_ONE` was discarded, because both sides of a partition wrote
-    /// them. Counted by the leader, since its start.
+    /// The number of keys for which a `DC_ONE` write was discarded, because both sides of a network
+    /// partition wrote them. The leader counts them since its start.
     pub conflicts: u64,
-    /// Present while the log has entries that no other replica is known to have.
+    /// The replica's unreplicated writes. Present while its log has entries that no other replica
+    /// is known to have.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub lone_writes: Option<LoneWrites>,
     /// Whether another replica may have unreplicated writes, and may need this replica in order to
@@ -257,17 +272,19 @@ pub struct OrderFacts {
     /// Absent for engines of older releases.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub losses: Option<Vec<Loss>>,
-    /// Whether the store keeps its position with its data, so that the node may resume after a restart.
+    /// Whether the store keeps its log position with its data. After a restart, the node can then
+    /// load its own files and fetch only the writes that it has missed.
     pub resumable: bool,
-    /// The [data id](crate::applied_position::AppliedPosition::data_id) in the replica's hard
-    /// state; 0 if that has no id. Absent for engines of older releases, which also ignore
-    /// [`DesiredOrder::is_durable`].
+    /// The [data id](crate::applied_position::AppliedPosition::data_id) in the replica's Raft hard
+    /// state, which identifies the copy that its data descends from; 0 if there is none. Absent for
+    /// engines of older releases, which also ignore [`DesiredOrder::is_durable`].
     #[cfg_attr(
         feature = "serde",
         serde(rename = "lineage", skip_serializing_if = "Option::is_none")
     )]
     pub data_id: Option<u64>,
-    /// Whether the replica is admitted, and has each entry on its disk before it confirms that entry.
+    /// Whether the replica counts for a majority, and writes each log entry to its disk before it
+    /// acknowledges that entry.
     #[cfg_attr(
         feature = "serde",
         serde(rename = "isDurable", skip_serializing_if = "std::ops::Not::not")
@@ -279,8 +296,8 @@ pub struct OrderFacts {
     /// Why the engine cannot write to its volume, unless the volume is merely full.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub volume_failure: Option<String>,
-    /// Present from the moment that the node is told to resume from its own files, until it serves
-    /// or has a full copy.
+    /// The node's progress in catching up from its own files after a restart. Present from the
+    /// moment that it is told to do so, until it serves or has done a full resync.
     pub resumption: Option<Resumption>,
     /// Whether the engine supports a home datacenter. Engines of older releases ignore that
     /// setting, and would elect a leader in each datacenter.
@@ -290,22 +307,24 @@ pub struct OrderFacts {
     /// move only the keys of database 0.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub knows_databases: bool,
-    /// Whether the engine supports [`DesiredOrder::archives`].
+    /// Whether the engine supports archiving the log for point-in-time recovery
+    /// ([`DesiredOrder::archives`]).
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub knows_archive: bool,
-    /// Whether the engine supports modules. Engines of older releases would route and repair only
-    /// the first key of a module's command.
+    /// Whether the engine supports Redis modules. Engines of older releases would route and repair
+    /// only the first key of a module's command.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub knows_modules: bool,
     /// Whether the engine supports the module Search. Engines of older releases would let clients
     /// use other databases while an index exists, and would not roll back an index definition.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub knows_search: bool,
-    /// Present if the desired state sets a home.
+    /// The state of the replication across datacenters. Present if the engine's configuration sets
+    /// a home.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub home: Option<HomeFacts>,
-    /// Absent for engines of older releases, which do not support a ring map. Also reported while
-    /// the order is off.
+    /// The engine's state in a rescale. Absent for engines of older releases, which do not support
+    /// rescaling. This is reported in both replication modes.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub rescale: Option<Box<RescaleFacts>>,
 }
@@ -324,7 +343,7 @@ impl OrderFacts {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "camelCase"))]
 pub struct LoneWrites {
-    /// How many were acknowledged.
+    /// How many of these writes were acknowledged to clients.
     pub count: u64,
     /// Whether some other replica could receive these writes: it was serving at the last contact,
     /// or has never been in contact.
@@ -333,7 +352,7 @@ pub struct LoneWrites {
     pub hears_taker: bool,
 }
 
-/// The acknowledged writes that one run of an engine has lost for one cause.
+/// A record of the acknowledged writes that one engine process has lost for one cause.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Loss {
@@ -351,10 +370,11 @@ pub struct Loss {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum LossCause {
-    /// The replica merged two logs as leader, and kept its own values for keys that both sides had
-    /// written.
+    /// The replica, as leader, merged the logs of the two sides of a network partition. It kept its
+    /// own values for the keys that both sides had written.
     Conflict = 1,
-    /// No leader could merge the replica's writes, so the replica discarded its data.
+    /// No leader could merge the replica's unreplicated writes into its log, so the replica
+    /// discarded its data.
     Unmerged = 2,
     /// The replica stopped or lost its store while it had writes that no other replica was known to
     /// have.
@@ -364,7 +384,8 @@ pub enum LossCause {
     Ended = 4,
     /// The replica was elected without the replicas that may have had the last writes.
     GivenUp = 5,
-    /// The replica's store has rejected a write, and no replica could repair its keys.
+    /// The replica's store has rejected a replicated write, and no other replica could supply the
+    /// values of the affected keys.
     Rejected = 6,
     /// A cause that only a newer release knows.
     #[cfg_attr(feature = "serde", serde(other))]
@@ -392,18 +413,18 @@ impl LossCause {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "camelCase", default))]
 pub struct Rejections {
-    /// Rejections after which only the affected keys were repaired.
+    /// The number of rejections that were fixed by fetching only the affected keys from the leader.
     pub repaired: u64,
-    /// Keys that got the leader's values in those repairs.
+    /// The number of keys that got the leader's values in those fixes.
     pub keys: u64,
-    /// Rejections that required a full copy of the node instead.
+    /// The number of rejections that required a full resync of the node instead.
     pub copied: u64,
-    /// Whether keys wait for the leader's values now.
+    /// Whether any keys are currently waiting for the leader's values.
     pub repairing: bool,
     /// Whether a rejection is the reason why [`OrderFacts::needs_copy`] is set now.
     pub awaits_copy: bool,
-    /// The commands in the last rejected batches, at most [`Self::MAX_COMMANDS`]. They reach Events,
-    /// so they are only names, without keys or other arguments.
+    /// The names of the commands in the last rejected batches, at most [`Self::MAX_COMMANDS`]. Keys
+    /// and other arguments are left out, because the names appear in Kubernetes Events.
     pub commands: Vec<String>,
 }
 
@@ -411,8 +432,8 @@ impl Rejections {
     pub const MAX_COMMANDS: usize = 8;
 }
 
-/// The progress of a node that resumes from its own files after a restart. The numbers count
-/// entries.
+/// The progress of a restarted node that has loaded its own files, and fetches only the writes that
+/// it has missed. The numbers count log entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(tag = "kind"))]
@@ -421,7 +442,7 @@ pub enum Resumption {
         done: u64,
         left: u64,
     },
-    /// The store has caught up, and is equivalent to a fresh copy of a leader.
+    /// The store has caught up, and has the same data as after a full resync from a leader.
     CaughtUp {
         done: u64,
     },
@@ -430,7 +451,8 @@ pub enum Resumption {
     },
 }
 
-/// Where a replica keeps committed entries for peers that are down, and how many bytes of them.
+/// The location and size in bytes of a replica's replication backlog. The backlog keeps committed
+/// log entries for replicas that are down.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum BacklogSize {
     /// Only the in-memory log, with its default size. Sidecars of older releases always ask for
@@ -438,40 +460,44 @@ pub enum BacklogSize {
     #[default]
     Usual,
     InMemory(u64),
-    /// A backlog on the volume. The store then also keeps its position in [`POSITION_KEY`].
+    /// A backlog of this many bytes on the volume. The store then also keeps its log position in
+    /// [`POSITION_KEY`].
     OnVolume(u64),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct DesiredOrder {
-    /// If restarts leave no majority that remembers its votes, the replicas wait until all of them
-    /// are reachable. They stop waiting for a replica that has been unreachable for this long;
-    /// `None` waits for ever.
+    /// How long restarted replicas wait for an unreachable replica; `None` waits for ever. They
+    /// wait only if the restarts have left no majority that remembers its votes. All replicas must
+    /// then be reachable before they continue.
     pub wait: Option<Duration>,
     pub backlog: BacklogSize,
-    /// The replica becomes or stays leader only if no other replica can.
+    /// Whether the replica avoids leading. It then becomes or stays leader only if no other replica
+    /// can.
     pub yields: bool,
     pub home: Option<DesiredHome>,
-    /// The node has no links to other datacenters, as in a detached ring. This only affects its
-    /// error messages.
+    /// Whether the node has no connections to other datacenters configured, as in a ring that was
+    /// detached from its home. This only affects its error messages.
     pub is_unlinked: bool,
-    /// Outside the home datacenter, plain writes are answered locally until this many bytes of them
-    /// are pending.
+    /// If set, a datacenter other than the home acknowledges simple writes itself, and sends them
+    /// to the home later. The value limits the bytes of such writes that may be pending.
     pub local_writes: Option<u64>,
-    /// A write is answered when a majority has it on disk. The store must be set to sync.
+    /// Whether a write is acknowledged only when a majority has it on disk. The store must then be
+    /// configured to fsync.
     pub is_durable: bool,
-    /// The id of the group that holds databases 1 to 15. Without it, clients have only database 0.
+    /// The token whose replicas hold databases 1 to 15. Without it, clients have only database 0.
     pub first_group: Option<Token>,
-    /// The backlog is archived, so a leader adds a timestamp ([`Stamp`](crate::archive::Stamp)) to
-    /// its entries.
+    /// Whether the log is archived for point-in-time recovery. A leader then adds a timestamp
+    /// ([`Stamp`](crate::archive::Stamp)) to its entries.
     pub archives: bool,
 }
 
 impl DesiredOrder {
-    /// Reads `one`, with the parameters `wait=<seconds>`, `volume=<bytes>` or `memory=<bytes>`,
-    /// `home=<datacenter>:<epoch>[:forced]`, `local=<bytes>`, `first=<group>`, `disk`, `archives`, `yields` and
-    /// `unlinked`, each behind a semicolon. Unknown parameters are ignored.
+    /// Parses the value of [`ORDER_HEADER`]. It is the word `one`, followed by parameters that are
+    /// separated by semicolons. The parameters are `wait=<seconds>`, `volume=<bytes>` or
+    /// `memory=<bytes>`, `home=<datacenter>:<epoch>[:forced]`, `local=<bytes>`, `first=<token>`,
+    /// `disk`, `archives`, `yields` and `unlinked`. Unknown parameters are ignored.
     pub fn parse(text: &str) -> Option<Self> {
         let parts = || text.split(';').map(str::trim);
         let number = |name| parts().find_map(|part| part.strip_prefix(name)?.parse().ok());

@@ -1,9 +1,9 @@
-//! Sequence numbers of writes: which writes of each coordinator a node has received, and which it
-//! has missed.
+//! Tracks by sequence numbers which writes a node has received, and which it has missed.
 //!
-//! A coordinator numbers its writes, per token, without gaps: 1, 2, 3 and so on for as long as its
-//! process lives. Every replica gets the same number for the same write, over a connection that
-//! keeps order, so a replica can see which writes it missed:
+//! A coordinator is the node that receives a write from a client. It numbers its writes, per token,
+//! without gaps: 1, 2, 3 and so on for as long as its process lives. Every replica gets the same
+//! number for the same write, over a connection that keeps order. So a replica can see which writes
+//! it missed:
 //!
 //! ```text
 //!   coordinator 4f2a, token t:   1 2 3 4 5 6 7 8          received, as kept here
@@ -20,8 +20,9 @@ use std::time::Duration;
 
 use crate::order::OrderPosition;
 
-/// The most gaps that are kept for one coordinator. Beyond that, the two nearest gaps are merged:
-/// the node then counts some received writes as missing, which costs a warm-up but no data.
+/// The maximum number of gaps that a node records in one coordinator's sequence numbers. Beyond
+/// that, the two nearest gaps are merged. The node then counts some received writes as missing,
+/// which costs a warm-up but loses no data.
 pub const MAX_GAPS: usize = 32;
 
 /// The most coordinators that are remembered. Beyond that, the coordinator that has been
@@ -31,24 +32,24 @@ pub const MAX_SOURCES: usize = 4096;
 /// How long a disconnected coordinator is remembered.
 pub const SOURCE_RETENTION: Duration = Duration::from_hours(24);
 
-/// How long a disconnected coordinator still counts when replicas are compared. This is shorter
-/// than `SOURCE_RETENTION`, because nodes forget it at slightly different times, and that must not look
-/// like lost writes.
+/// For how long the writes of a disconnected coordinator still count when replicas are compared.
+/// This is shorter than `SOURCE_RETENTION`, because nodes forget a coordinator at slightly
+/// different times, and that must not look like lost writes.
 pub const SOURCE_COMPARISON_WINDOW: Duration = Duration::from_hours(12);
 
 /// How long after it disconnects a coordinator may still have writes in flight.
 pub const SOURCE_IN_FLIGHT_WINDOW: Duration = Duration::from_mins(1);
 
-/// The writes that a node has received, by the incarnation of their coordinator. An incarnation is
-/// one run of an engine process.
+/// The writes that a node has received from each coordinator, which is the engine that numbered
+/// them. A coordinator is identified by its incarnation, the ID of one run of its process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Received {
     #[cfg_attr(feature = "serde", serde(flatten))]
     sources: BTreeMap<String, Source>,
-    /// With one order: the log position of the store. `sources` then only describes the time before
-    /// the order began. Older releases parse this field as one more coordinator, because it has a
-    /// `last`.
+    /// The store's log position, if the ring uses leader-based replication. `sources` then only
+    /// describes the time before that mode was turned on. Older releases parse this field as one
+    /// more coordinator, which works because it has a field `last` too.
     #[cfg_attr(
         feature = "serde",
         serde(rename = "@order", default, skip_serializing_if = "Option::is_none")
@@ -56,14 +57,14 @@ pub struct Received {
     pub position: Option<OrderPosition>,
 }
 
-/// The writes that a node has received from one coordinator.
+/// The sequence numbers of the writes that a node has received from one coordinator.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "camelCase"))]
 pub struct Source {
     /// The highest number that the coordinator is known to have assigned; 0 before the first write.
     pub last: u64,
-    /// Numbers up to `last` that did not arrive: first and last of each gap, in order.
+    /// The sequence numbers up to `last` that did not arrive, as sorted inclusive ranges.
     #[cfg_attr(
         feature = "serde",
         serde(default, skip_serializing_if = "Vec::is_empty")
@@ -79,8 +80,8 @@ pub struct Source {
 }
 
 impl Source {
-    /// Counts the writes, up to the number `until`, that this replica has missed and that at least
-    /// `many` of `all` have.
+    /// Counts the writes that this replica has missed, and that at least `many` of the replicas in
+    /// `all` have. Only sequence numbers up to `until` are considered.
     pub fn missed_of(&self, all: &[Self], many: usize, until: u64) -> u64 {
         // Split the numbers into ranges, so that each replica has either all writes of a range or
         // none.
@@ -114,8 +115,9 @@ impl Source {
         }
     }
 
-    /// The coordinator reports that it has assigned all numbers up to this one. The connection
-    /// keeps order, so writes that have not arrived yet never will.
+    /// Records that the coordinator has assigned all sequence numbers up to `number`. Those that
+    /// have not arrived yet are marked as missing. The connection keeps order, so they never will
+    /// arrive.
     pub fn given(&mut self, number: u64) {
         if number > self.last {
             let first = self.last + 1;
@@ -176,14 +178,15 @@ impl Source {
             .is_some_and(|seconds| seconds >= SOURCE_COMPARISON_WINDOW.as_secs())
     }
 
-    /// Counts the writes that `other` has and this source lacks: in gaps, and after `last`.
+    /// Counts the writes that `other` has and `self` does not have. Returns two counts: the writes
+    /// in the gaps of `self`, and the writes after its `last`.
     fn lacks_of(&self, other: &Self) -> (u64, u64) {
         let gaps = self.missing.iter();
         let in_gaps = gaps.map(|&(first, last)| other.has_of(first, last)).sum();
         (in_gaps, other.has_of(self.last + 1, other.last))
     }
 
-    /// How many numbers of a range, first and last included, arrived here.
+    /// How many of the sequence numbers in `first..=last` have arrived here.
     fn has_of(&self, first: u64, last: u64) -> u64 {
         let last = last.min(self.last);
         if first > last {
@@ -198,11 +201,11 @@ impl Source {
 }
 
 impl Received {
-    /// After one order is turned off, its log entries count as the writes of a pseudo-coordinator
-    /// whose name has this prefix.
+    /// The name prefix of a pseudo-coordinator. When leader-based replication is turned off, the
+    /// entries of its log are recorded as the numbered writes of such a coordinator.
     pub const ENDED_ORDER: &str = "order-";
 
-    /// The coordinators, by incarnation.
+    /// The writes received from each coordinator, by the ID of that engine's run (its incarnation).
     pub fn sources(&self) -> &BTreeMap<String, Source> {
         &self.sources
     }
@@ -231,7 +234,8 @@ impl Received {
         }
     }
 
-    /// How many writes `other` has that did not arrive here. See [`lacks_of`](Self::lacks_of).
+    /// How many writes the node `other` has that this node has missed, over all coordinators. See
+    /// [`lacks_of`](Self::lacks_of).
     pub fn lacks(&self, other: &Self) -> u64 {
         let sources = other.sources.iter();
         sources
@@ -242,8 +246,9 @@ impl Received {
     /// How many writes `other` has that this node does not have yet, whether they are lost or still
     /// in flight.
     ///
-    /// A coordinator unknown here counts only if `other` is connected to it, or was within
-    /// [`SOURCE_IN_FLIGHT_WINDOW`]. This node may have forgotten an older coordinator.
+    /// A coordinator that this node does not know counts only if `other` is connected to it, or was
+    /// connected within [`SOURCE_IN_FLIGHT_WINDOW`]. This node may simply have forgotten a
+    /// coordinator that disconnected earlier.
     pub fn awaits(&self, other: &Self) -> u64 {
         if let (Some(own), Some(other)) = (&self.position, &other.position) {
             return own.lags(other);
@@ -272,8 +277,8 @@ impl Received {
         if let Some(at) = &mut self.position
             && let Some(confirmed) = at.confirmed.take()
         {
-            // Entries that are acknowledged on receipt belong to the same elected term as the
-            // store's position, so only the indexes change.
+            // Change only the indexes. A replica acknowledges entries before applying them only if
+            // they belong to the same elected term as the store's position.
             (at.last, at.elected.number) = (confirmed, confirmed);
         }
         self
@@ -285,8 +290,8 @@ impl Received {
         source.is_some_and(|source| number <= source.last)
     }
 
-    /// If the other node has committed entries that this node has missed, from an order that has
-    /// since been turned off: the seconds since it was turned off.
+    /// Checks whether `other` has committed log entries that this node missed before leader-based
+    /// replication was turned off. If so, returns the seconds since it was turned off.
     pub fn lacks_end_of_order(&self, other: &Self) -> Option<u64> {
         let lacked = other.sources.iter().filter(|(name, it)| {
             let own = self.sources.get(*name).cloned().unwrap_or_default();
@@ -295,9 +300,10 @@ impl Received {
         lacked.filter_map(|(_, it)| it.closed_seconds).min()
     }
 
-    /// Checks that a capture (the live writes buffered during a warm-up) continues this state
-    /// without a gap. `first` has the first captured number of each incarnation. The error is a
-    /// coordinator with a gap. Disconnected coordinators are skipped: they send nothing more.
+    /// Checks that the live writes which a node has buffered during a warm-up follow on from these
+    /// received writes without a gap. `first` has the first buffered sequence number of each
+    /// coordinator. The error names a coordinator with a gap. Disconnected coordinators are
+    /// skipped, because they send nothing more.
     pub fn is_followed_by(&self, first: &BTreeMap<String, u64>) -> Result<(), String> {
         for (incarnation, source) in &self.sources {
             let covered = first

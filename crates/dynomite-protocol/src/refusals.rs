@@ -1,4 +1,5 @@
-//! The requests that an engine has refused, although a single Redis server would accept them.
+//! Defines an engine's report on the requests that it has refused, although a single Redis server
+//! would accept them.
 
 use std::time::Duration;
 
@@ -11,7 +12,8 @@ pub const REFUSAL_RETENTION: Duration = Duration::from_hours(1);
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "camelCase", default))]
 pub struct RefusedRequests {
-    /// A name from the engine's or the store's own list, such as `CONFIG SET`.
+    /// The command's name, such as `CONFIG SET`. It is always a name that the engine or the store
+    /// knows, never arbitrary client input.
     pub command: String,
     /// Whether the requests were refused because their keys are on several nodes. If not, the ring
     /// does not support the command.

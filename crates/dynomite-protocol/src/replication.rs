@@ -1,4 +1,5 @@
-//! The replication of Redis and Valkey: for a replica, a primary, and a tunnel between them.
+//! Parses the replication protocol of Redis and Valkey. It serves code that acts as a replica, as a
+//! primary, or as a proxy between the two.
 //!
 //! ```text
 //!   replica                         donor
@@ -16,9 +17,9 @@
 //!                          <-------   writes, counted from what it has      Stream
 //! ```
 //!
-//! [`Replies`] splits the donor's bytes into [`Piece`]s without changing them, so a tunnel can
-//! forward each piece as it is parsed. Only the replica's request has the offset at which
-//! `+CONTINUE` resumes; [`Requests`] reads it.
+//! [`Replies`] splits the donor's bytes into [`Piece`]s without changing them, so a proxy can
+//! forward each piece as it is parsed. The reply `+CONTINUE` does not say at which offset it
+//! resumes. That offset is only in the replica's `PSYNC`, which [`Requests`] reads.
 
 use bytes::{Bytes, BytesMut};
 use memchr::{memchr, memmem};
@@ -28,16 +29,17 @@ use crate::limits::Limits;
 use crate::resp::{ProtocolError, Request, RequestParser};
 use crate::store::CAPABILITIES;
 
-/// Bytes of one line of the handshake, its end included.
+/// The maximum length of one line of the handshake, including its line end.
 pub const MAX_HANDSHAKE_LINE: usize = 4096;
 
-/// Bytes of a donor's replication id; Redis' have 40.
+/// The maximum length of a donor's replication ID. The IDs of Redis have 40 bytes.
 pub const MAX_REPLICATION_ID: usize = 64;
 
-/// Bytes of the mark that ends a snapshot which is sent without a length.
+/// The length of the marker that ends a snapshot whose size was not announced.
 pub const EOF_MARK: usize = 40;
 
-/// Why the bytes of a connection cannot be parsed. The start of the stream is then unknown.
+/// Why the bytes of a replication connection cannot be parsed. The parser then cannot tell where
+/// the stream of writes begins.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplicationError {
     #[error("a line of the handshake is longer than {MAX_HANDSHAKE_LINE} bytes")]
@@ -89,7 +91,8 @@ impl Handshake {
     }
 }
 
-/// Finds `PSYNC` in what a replica sends, and hides capabilities that [`Replies`] cannot parse.
+/// Parses what a replica sends to its donor, in order to find `PSYNC`. It also rewrites `REPLCONF
+/// capa`, so that the donor uses no protocol feature that [`Replies`] cannot parse.
 #[derive(Debug, Default)]
 pub struct Requests {
     parser: RequestParser,
@@ -137,8 +140,10 @@ impl Requests {
     }
 }
 
-/// `None` when the request needs no change. A capability is renamed, not removed: the replica
-/// expects one reply for each request, and a donor ignores names that it does not know.
+/// Rewrites a `REPLCONF capa` request so that it announces no capability that this module cannot
+/// parse; `None` if the request needs no change. Such a capability is renamed instead of removed,
+/// because the replica expects one reply for each request. A donor ignores names that it does not
+/// know.
 fn without_unknown_capabilities(request: &Request) -> Option<Request> {
     if !request.arg_is(0, "replconf") {
         return None;
@@ -155,7 +160,8 @@ fn without_unknown_capabilities(request: &Request) -> Option<Request> {
     changed.then(|| Request::from_args(&arguments))
 }
 
-/// The offset in `PSYNC` is that of the first byte that the replica does not have.
+/// Parses a `PSYNC` request. Its offset is that of the first byte that the replica does not have,
+/// so the applied offset is one less.
 fn psync(request: &Request) -> Psync {
     let id = String::from_utf8_lossy(request.arg(1)).into_owned();
     let next = request.number(2).and_then(|next| u64::try_from(next).ok());
@@ -167,7 +173,7 @@ fn psync(request: &Request) -> Psync {
     }
 }
 
-/// Some of the donor's bytes, with their meaning.
+/// A run of bytes from the donor, with the part of the protocol that they belong to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Piece {
     pub raw: Bytes,
@@ -180,30 +186,33 @@ pub enum What {
     Reply,
     /// The donor is alive but not ready yet.
     KeepAlive,
-    /// A snapshot follows, and then the replication stream of this id from this offset on.
+    /// The reply `+FULLRESYNC`. A snapshot follows, and then the stream of writes with this
+    /// replication ID, from this offset on.
     FullResync {
         id: String,
-        /// The snapshot's offset, bytes.
+        /// The replication offset of the snapshot, in bytes.
         offset: u64,
     },
-    /// The stream follows at once.
+    /// The reply `+CONTINUE`. The stream of writes follows at once, without a snapshot.
     Continue {
         /// The replication id; it may differ from the id that the replica named.
         id: String,
-        /// The replica's offset, bytes.
+        /// The replica's replication offset, in bytes.
         offset: u64,
     },
     SnapshotHead {
-        /// Its length, bytes; unknown if the donor streams it while writing it.
+        /// The snapshot's length in bytes; `None` if the donor streams the snapshot while writing
+        /// it.
         length: Option<u64>,
     },
-    /// A part of the snapshot: an RDB file.
+    /// A part of the snapshot, which is an RDB file.
     Snapshot,
-    /// The snapshot is complete. The piece is its end mark, or is empty if the length was known.
+    /// The snapshot is complete. The piece holds the end marker, or is empty if the length was
+    /// known.
     SnapshotEnd,
-    /// A part of the stream: the donor's writes.
+    /// A part of the stream of the donor's writes.
     Stream {
-        /// The replica's offset before it applies this, bytes.
+        /// The replica's replication offset before it applies this piece, in bytes.
         from: u64,
     },
 }
@@ -212,7 +221,7 @@ pub enum What {
 enum Phase {
     #[default]
     Handshake,
-    /// Bytes of an answer that is longer than a line, its end included.
+    /// A bulk reply is being read. This many of its bytes remain, including the final CR LF.
     Bulk(u64),
     /// `+FULLRESYNC` has arrived, and the snapshot's header is next.
     Head,
@@ -221,7 +230,7 @@ enum Phase {
     Stream,
 }
 
-/// Splits a donor's bytes into pieces, however they arrive.
+/// Splits the bytes from a donor into `Piece`s, regardless of how the network has fragmented them.
 #[derive(Debug, Default)]
 pub struct Replies {
     phase: Phase,
@@ -340,7 +349,8 @@ impl Replies {
             let length = Some(length);
             return Ok(What::SnapshotHead { length });
         }
-        // A donor that fails to create the snapshot sends an error, and closes the connection.
+        // Pass an error on as a plain reply. A donor that fails to create the snapshot sends one,
+        // and then closes the connection.
         if text.starts_with('-') {
             return Ok(What::Reply);
         }
@@ -386,7 +396,7 @@ fn checked_id(id: &str) -> Option<String> {
     (plain && id.len() <= MAX_REPLICATION_ID).then(|| id.to_owned())
 }
 
-/// How many bytes at the end of `bytes` may be the beginning of the mark.
+/// How many bytes at the end of `bytes` may be the beginning of the snapshot's end marker.
 fn begun(bytes: &[u8], mark: &[u8; EOF_MARK]) -> usize {
     let most = bytes.len().min(EOF_MARK - 1);
     (1..=most)

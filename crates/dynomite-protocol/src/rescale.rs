@@ -1,13 +1,17 @@
-//! Rescaling a ring: what the operator asks of the engines, and what they report.
+//! Defines what the operator asks of the engines during a rescale, and what they report back.
 //!
+//! A *group* is the replicas of one token. A *move* migrates one range of keys from one group to
+//! another. The *ring map* says which group owns which keys, and its *epoch* is its version number.
 //! `docs/internals/rescale.md` has the steps of a move, and the argument for their safety.
 
 use crate::order::Term;
 use crate::ring_map::{Owners, RingMap};
 
-/// The header of a seeds provider's answer that has a [`DesiredRescale`], as JSON.
+/// The HTTP header that carries a [`DesiredRescale`] as JSON. The sidecar sets it when the engine
+/// polls for its list of peers.
 pub const RESCALE_HEADER: &str = "dynomite-rescale";
-/// The prefix of the internal keys that a move uses for its bookkeeping. No group owns these keys.
+/// The prefix of the internal keys that a key migration uses for its bookkeeping. These keys are
+/// not assigned to any replica group.
 pub const MOVE_KEY_PREFIX: &[u8] = b"\0dynomite:move:";
 /// The command that lists the keys which block a rescale. Reports never contain key names.
 pub const OBSTACLES_COMMAND: &str = "dyno_rescale:obstacles";
@@ -19,62 +23,71 @@ pub const OBSTACLES_COMMAND: &str = "dyno_rescale:obstacles";
 #[cfg_attr(feature = "serde", serde(rename_all = "camelCase"))]
 pub struct DesiredRescale {
     pub map: RingMap,
-    /// An engine that knows a later map ignores the task.
+    /// The step to perform. An engine that knows a newer ring map than `map` ignores it.
     pub task: Option<RescaleTask>,
-    /// The rate limit for a move's copy, which applies until the handover.
+    /// The rate limit for copying keys to their new owner. It applies until the ownership is handed
+    /// over.
     pub bytes_per_second: Option<u64>,
 }
 
-/// A step of a rescale. Within one epoch of the ring map, the steps happen in this order. Only a
-/// new epoch ends a move.
+/// A step of a rescale. For one version (epoch) of the ring map, which assigns keys to replica
+/// groups, the steps happen in this order. A key migration ends only with a new version of the map.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(tag = "kind"))]
 pub enum RescaleTask {
-    /// Each leader deletes the keys that its group does not own. Every node must have saved the map.
+    /// Each leader deletes the keys that its replica group does not own. Every node must have saved
+    /// the ring map first.
     Sweep,
-    /// The source group copies the range to the target group, and keeps the copy up to date. The
-    /// operator may still abandon the move.
+    /// The source group copies the key range to the target group, and keeps the copy up to date.
+    /// The operator may still abandon the migration.
     Copy(Move),
-    /// The engines complete or abandon the move. The operator only learns the outcome.
+    /// The engines switch the key range to its new owner, or abandon the migration. They decide
+    /// that themselves, and the operator only learns the outcome.
     HandOver(Move),
 }
 
-/// One attempt to move keys from one group to another group. An election in either group ends the
-/// attempt.
+/// One attempt to migrate keys from one replica group to another. A leader election in either group
+/// ends the attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "camelCase"))]
 pub struct Move {
-    /// The owners after the move. [`Owners::move_to`] returns the source and the target.
+    /// Which group owns which key range after the migration. [`Owners::move_to`] finds the source
+    /// and the target group from this.
     pub owners: Owners,
-    /// The terms of the two leaders, each from a report with [`RescaleFacts::is_swept`] in this epoch.
+    /// The Raft terms of the two groups' leaders. Each leader must have reported
+    /// [`RescaleFacts::is_swept`] in that term, for the current ring map.
     pub source_term: Term,
     pub target_term: Term,
 }
 
-/// An engine's report on a rescale. Its progress refers to the epoch of `map`.
+/// What an engine reports about a rescale. The progress refers to the version of the ring map in
+/// `map`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "camelCase", default))]
 pub struct RescaleFacts {
-    /// The latest map that the engine knows, from its sidecar or from another engine.
+    /// The newest ring map (assignment of keys to replica groups) that the engine has got from its
+    /// sidecar or from another engine.
     pub map: Option<RingMap>,
-    /// The term in which the engine is the elected leader of its group.
+    /// The Raft term in which the engine is the elected leader of its token; `None` if it is not
+    /// the leader.
     pub term: Option<Term>,
-    /// Whether the engine has finished a sweep in that term, that is, has deleted the keys that its
-    /// group does not own.
+    /// Whether the engine has, in that term, finished deleting the keys that its replica group does
+    /// not own.
     pub is_swept: bool,
-    /// The progress of the running sweep or copy.
+    /// The progress of the running task, which is either deleting such keys or copying a key range.
     pub progress: Option<Progress>,
-    /// Whether the target has all keys except the latest changes, so that the operator may request
-    /// the handover.
+    /// Whether the target group has all keys of the migrating range, except the latest changes. The
+    /// operator may then ask the engines to switch the range to its new owner.
     pub is_copied: bool,
-    /// Why the last move that this engine led has failed.
+    /// Why the last key migration that this engine led has failed.
     pub failure: Option<MoveFailure>,
-    /// For how many milliseconds the engine has been pausing requests for the moving range.
+    /// For how many milliseconds the engine has been pausing requests for the migrating key range.
     pub holding_ms: Option<u64>,
-    /// For how many milliseconds it paused those requests in the last handover.
+    /// For how many milliseconds the engine paused such requests when a range last switched to its
+    /// new owner.
     pub last_hold_ms: u64,
     pub separable: SeparableRequests,
 }
@@ -86,7 +99,7 @@ pub struct Progress {
     /// The number of keys in the store at the start. `scanned_keys` is how many have been scanned.
     pub total_keys: u64,
     pub scanned_keys: u64,
-    /// Keys that were sent, or deleted by a sweep.
+    /// The number of keys that were sent to their new owner, or were deleted as leftovers.
     pub keys: u64,
     pub bytes: u64,
     /// An estimate of the bytes that remain to be sent for the scanned keys: large keys, and later
@@ -99,11 +112,12 @@ pub struct Progress {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "camelCase"))]
 pub struct MoveFailure {
-    /// The epoch in which the move was requested.
+    /// The version of the ring map (the assignment of keys to nodes) for which the failed key
+    /// migration was requested.
     pub epoch: u64,
     pub cause: FailureCause,
     /// A message for the administrator. It contains no key names, because it is shown in the status
-    /// and saved in the token record.
+    /// and saved in a ConfigMap.
     #[cfg_attr(feature = "serde", serde(deserialize_with = "released::message"))]
     pub message: String,
 }
@@ -111,7 +125,8 @@ pub struct MoveFailure {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum FailureCause {
-    /// An election, a flush or a lost connection. The next attempt is likely to work.
+    /// A leader election, a flush of the data or a lost connection has interrupted the migration.
+    /// The next attempt is likely to work.
     Interrupted,
     TargetFull,
     /// Clients change keys faster than they are copied.
@@ -132,8 +147,8 @@ pub struct SeparableRequests {
     pub example: String,
 }
 
-/// Engines of older releases quote keys in their reports, and older operators saved those texts in
-/// the token record. These deserialisers remove the keys.
+/// Deserialisers that remove key names from the messages in reports. Engines of older releases
+/// quote keys in those messages, and older operators saved the messages in the ring's ConfigMap.
 #[cfg(feature = "serde")]
 mod released {
     use serde::{Deserialize, Deserializer};

@@ -1,12 +1,14 @@
-//! Which group owns which keys, in a ring that has been rescaled.
+//! Defines the ring map, which says which replica group owns which keys in a ring that has been
+//! rescaled.
 //!
-//! A *group* is the replicas with the same pod ordinal, one in each rack. Its *id* is the token in
-//! its seeds and in its `dynomite.yml`, and never changes. Without a map, each group's range ends
-//! at its id.
+//! A *group* is the replicas with the same pod ordinal, one in each rack. Its *id* is the token
+//! that its nodes have in `dynomite.yml` and in the list of peers. The id never changes. Without a
+//! ring map, each group owns the hash range that ends at its id.
 
 use crate::token::Token;
 
-/// The group that owns the keys after the previous token, up to this token.
+/// One hash range and the replica group that owns it. The range begins after the previous entry's
+/// `token`, and ends at this `token`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Owner {
@@ -14,7 +16,7 @@ pub struct Owner {
     pub group: Token,
 }
 
-/// The owners of all keys. A group that is not among them has no range.
+/// The assignment of all hash ranges to replica groups. A group that is not listed owns no keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(try_from = "Vec<Owner>"))]
@@ -38,7 +40,8 @@ impl TryFrom<Vec<Owner>> for Owners {
 }
 
 impl Owners {
-    /// The owners of a ring that has never been rescaled.
+    /// The default assignment, for a ring that has never been rescaled. Each replica group owns the
+    /// hash range that ends at its own token (its id).
     pub fn of_ids(ids: impl IntoIterator<Item = Token>) -> Result<Self, InvalidOwners> {
         let owners = ids.into_iter().map(|id| Owner {
             token: id,
@@ -52,18 +55,19 @@ impl Owners {
         &self.0
     }
 
-    /// The group that owns a key with this token.
+    /// The id of the replica group that owns a key with this hash.
     pub fn group_of(&self, key: Token) -> Token {
         let at = self.0.partition_point(|it| it.token < key);
         self.0.get(at).unwrap_or(&self.0[0]).group
     }
 
-    /// The end of a group's range; `None` if it has no range.
+    /// The end of a replica group's hash range; `None` if the group has no range.
     pub fn token_of(&self, group: Token) -> Option<Token> {
         Some(self.0.iter().find(|it| it.group == group)?.token)
     }
 
-    /// The source group and the target group, if a single move turns these owners into `next`.
+    /// The source and the target replica group of the key migration that turns this assignment into
+    /// `next`. `None` unless exactly one migration does that.
     pub fn move_to(&self, next: &Self) -> Option<(Token, Token)> {
         let bounds = self.0.iter().chain(&next.0);
         let mut changes = bounds
@@ -74,20 +78,21 @@ impl Owners {
     }
 }
 
-/// The owners after a number of moves.
+/// A versioned assignment of hash ranges to replica groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "camelCase"))]
 pub struct RingMap {
-    /// How many moves have ended, completed or abandoned.
+    /// The map's version number. It counts the key migrations that have ended, whether completed or
+    /// abandoned.
     pub epoch: u64,
-    /// The epoch in which the owners last changed.
+    /// The version (`epoch`) in which `owners` last changed.
     pub changed_at: u64,
     pub owners: Owners,
 }
 
 impl RingMap {
-    /// The map before the first move.
+    /// The first version of the map, before any key migration.
     pub fn first(owners: Owners) -> Self {
         Self {
             epoch: 0,
@@ -96,7 +101,7 @@ impl RingMap {
         }
     }
 
-    /// The map after a move that has led to these owners.
+    /// The next version of the map, after a key migration that has led to these owners.
     #[must_use]
     pub fn completed(&self, owners: Owners) -> Self {
         let epoch = self.epoch.saturating_add(1);
@@ -107,7 +112,7 @@ impl RingMap {
         }
     }
 
-    /// The map after an abandoned move: a new epoch with the same owners.
+    /// The next version of the map after an abandoned key migration. The owners stay the same.
     #[must_use]
     pub fn abandoned(&self) -> Self {
         Self {
@@ -116,7 +121,7 @@ impl RingMap {
         }
     }
 
-    /// Orders maps by age. A node that sees two maps keeps the one with the higher rank.
+    /// A sort key that is higher for a newer map. A node that sees two maps keeps the newer one.
     pub fn rank(&self) -> (u64, u64) {
         (self.epoch, self.changed_at)
     }

@@ -1,4 +1,5 @@
-//! Seeds: the other nodes of a ring, one `host:port:rack:datacenter:token` each.
+//! Parses and prints seeds. A seed is the address of another node of the ring, written as
+//! `host:port:rack:datacenter:token`.
 
 use std::fmt;
 use std::net::Ipv6Addr;
@@ -7,14 +8,15 @@ use std::str::FromStr;
 use crate::limits::{MAX_SEEDS, MAX_SEEDS_LIST};
 use crate::token::{InvalidToken, Token};
 
-/// The HTTP header in which a seeds provider lists the local racks that count for a quorum,
-/// separated by `|`. Netflix's engine reads only the body.
+/// The HTTP header that lists the local racks that count for a quorum, separated by `|`. The
+/// sidecar sets it when the engine polls for its list of peers. Netflix's engine ignores it, and
+/// reads only the body.
 pub const QUORUM_RACKS_HEADER: &str = "dynomite-quorum-racks";
 
 /// A node as its peers know it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Seed {
-    /// Address or host name, an IPv6 address without its brackets.
+    /// An IP address or a host name. An IPv6 address is stored without its brackets.
     pub host: String,
     pub port: u16,
     pub rack: String,
@@ -116,9 +118,9 @@ impl fmt::Display for Seed {
     }
 }
 
-/// Parses a list from a seeds provider: seeds joined by `|`. Surrounding whitespace is ignored, and
-/// an empty text is an empty list. One invalid entry fails the whole list, because a partial list
-/// must not be mistaken for the whole ring.
+/// Parses the list of peers that the engine polls over HTTP, which has seeds joined by `|`.
+/// Surrounding whitespace is ignored, and an empty text is an empty list. One invalid entry fails
+/// the whole list, because a partial list must not be mistaken for the whole ring.
 pub fn parse_list(text: &str) -> Result<Vec<Seed>, InvalidSeed> {
     if text.len() > MAX_SEEDS_LIST {
         return Err(InvalidSeed::TooMany);
@@ -155,7 +157,7 @@ pub fn check_list(seeds: &[Seed]) -> Result<(), InvalidSeed> {
 mod tests {
     use super::*;
 
-    /// Writes a list as seeds providers give it.
+    /// Joins seeds into the text that `parse_list` reads.
     fn print_list(seeds: &[Seed]) -> String {
         let entries: Vec<String> = seeds.iter().map(Seed::to_string).collect();
         entries.join("|")

@@ -1,8 +1,9 @@
-//! Everything that differs between kinds and releases of stores.
+//! Describes everything that differs between kinds and releases of stores.
 //!
-//! A store reports its [`Release`] in `INFO` and in its log; the name of an image is never trusted.
+//! A store reports its [`Release`] in `INFO` and in its log. The name of an image is never trusted.
 //! To support a new release, add a line to [`RELEASES`], and add its new value types to the RDB
-//! grammar of `dynomite-snapshot`. Optional commands are not listed: the caller tries them.
+//! grammar of `dynomite-snapshot`. This module does not list which optional commands a release has.
+//! A caller finds that out by trying the command.
 
 mod format;
 mod info;
@@ -22,7 +23,7 @@ pub use info::Info;
 pub use kind::{Ability, ClientProtocol, MissingAbility, Program, StoreKind};
 pub use module::{DATA_TYPES, DataType, Module, ModuleFile, Modules};
 
-/// The vendor of a store. Each vendor counts its own versions.
+/// The product that a store is. Each product has its own version numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Vendor {
     Redis,
@@ -49,9 +50,9 @@ pub const RELEASES: &[(Vendor, (u16, u16), Format)] = &[
     (Vendor::Valkey, (9, 1), Format::Valkey(80)),
 ];
 
-/// The replication capabilities that a replica may announce through a sidecar. Other capabilities
-/// are hidden because they change the protocol: Redis 8 and Valkey 8 can send the snapshot over a
-/// second connection.
+/// The `REPLCONF capa` values that the sidecar passes on, when it proxies a replica's connection to
+/// a donor. It hides all others, because they change the protocol. For example, Redis 8 and Valkey
+/// 8 can send the snapshot over a second connection.
 pub const CAPABILITIES: [&str; 2] = ["eof", "psync2"];
 
 impl Vendor {
@@ -97,8 +98,9 @@ pub struct Release {
 }
 
 impl Release {
-    /// Reads a version such as `8.8.0`. A missing vendor is inferred: only Redis has a 7.4, and
-    /// from version 8 on Valkey is assumed, because Valkey 8 reads fewer formats than Redis 8.
+    /// Parses a version such as `8.8.0`. Without a `vendor`, a version below 8 is taken to be
+    /// Redis, because only Redis has a 7.4. From version 8 on, Valkey is the safer guess, because
+    /// Valkey 8 reads fewer RDB formats than Redis 8.
     pub fn new(vendor: Option<Vendor>, version: &str) -> Self {
         let mut parts = version.split(['.', '-']);
         let mut next = || parts.next().and_then(|part| part.parse().ok()).unwrap_or(0);
@@ -119,7 +121,8 @@ impl Release {
         self.vendor
     }
 
-    /// The newest format that the store is known to read. A known release also writes it.
+    /// The newest RDB format that this release is known to read. A release in [`RELEASES`] also
+    /// writes that format.
     pub fn format(self) -> Format {
         let found = self
             .vendor
@@ -128,8 +131,8 @@ impl Release {
         found.map_or(Format::Redis(9), |(_, format)| format)
     }
 
-    /// A number that increases with every upgrade, even with an upgrade from one vendor to the
-    /// other.
+    /// A number by which releases are ordered. It increases with every upgrade, even with an
+    /// upgrade between Redis and Valkey.
     pub fn rank(self) -> u32 {
         let (Format::Redis(format) | Format::Valkey(format)) = self.format();
         let parts = [format, self.series.0, self.series.1, self.patch];
@@ -162,8 +165,9 @@ impl Release {
         Some(Self::new(Some(vendor), version))
     }
 
-    /// Whether this store can load the data of `leader`, and is not older. The patch version is
-    /// ignored, because patches add no commands.
+    /// Whether a store of this release can follow a leader that runs the release `leader`. It must
+    /// be able to load the leader's data, and must not be older. The patch version is ignored,
+    /// because patches add no commands.
     pub fn can_follow(self, leader: Self) -> bool {
         self.reads(leader).is_ok() && self.rank() >= Self { patch: 0, ..leader }.rank()
     }
@@ -184,8 +188,8 @@ impl Release {
         format!("{} {major}.{minor} or later", self.vendor)
     }
 
-    /// Whether the release is newer than all in [`RELEASES`], so that its format is unknown. That
-    /// table has only stores that write RDB files.
+    /// Whether the release is newer than all in [`RELEASES`], so that its RDB format is unknown.
+    /// That table lists only Redis and Valkey, which write RDB files.
     pub fn is_unknown(self) -> bool {
         self.series > self.vendor.newest()
     }

@@ -1,4 +1,4 @@
-//! A position on the ring: an unsigned 32-bit number.
+//! Defines the token, an unsigned 32-bit number that is a position on the hash ring.
 
 use std::fmt;
 use std::str::FromStr;
@@ -17,8 +17,8 @@ pub struct InvalidToken {
 impl FromStr for Token {
     type Err = InvalidToken;
 
-    /// Reads unsigned decimal digits only. The C engine turns other text into 0 or a nearby number,
-    /// which silently gives two nodes the same token.
+    /// Parses a token, and accepts only unsigned decimal digits. Netflix's engine turns other text
+    /// into 0 or a nearby number, which can silently give two nodes the same token.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
         match text.parse() {

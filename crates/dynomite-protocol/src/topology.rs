@@ -1,14 +1,14 @@
-//! Datacenters, racks, tokens: which node owns a key.
+//! Finds the nodes that own a key, in every rack of every datacenter.
 //!
 //! ```text
 //! datacenter ─┬─ rack ── (token, node) (token, node) ...   every rack is a whole copy of the ring
 //!             └─ rack ── ...
 //! ```
 //!
-//! In a rack, a key belongs to the node with the smallest token that is not below the key's; above
-//! the largest token the ring wraps around. The tokens of all racks together divide the ring into
-//! **segments**: all keys of a segment have the same owner in each rack. So one search finds the
-//! owners in all racks, and keys of one segment can share a request.
+//! In a rack, a key belongs to the node with the smallest token that is at least the key's hash.
+//! Above the largest token, the ring wraps around. The tokens of all racks together divide the ring
+//! into **segments**. All keys of a segment have the same owner in each rack. So one search finds
+//! the owners in all racks, and keys of one segment can share a request.
 
 use std::cmp::Ordering;
 
@@ -24,7 +24,7 @@ pub struct Member<N> {
     pub node: N,
 }
 
-/// A rack and its ring, sorted by token.
+/// A rack and its nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rack<N> {
     pub name: String,
@@ -48,17 +48,18 @@ pub struct Datacenter<N> {
     pub racks: Vec<Rack<N>>,
 }
 
-/// A part of the ring within which all keys have the same owners.
+/// A hash range within which all keys have the same owners.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Segment<N> {
     pub last: Token,
-    /// The id of the local group that these keys belong to. In a rack without a node of that group,
-    /// the node with the next token serves them.
+    /// The token that identifies the replica group to which these keys belong in the local
+    /// datacenter. If a rack has no node with that token, its node with the next token serves the
+    /// keys.
     pub group: Token,
     /// The owner in each rack of the local datacenter, in the order of the racks.
     pub local: Vec<N>,
-    /// For each other datacenter, the owner in each of its racks. The rack that this node tries
-    /// first comes first.
+    /// For each other datacenter, the owner in each of its racks. The owners are in the order in
+    /// which this node tries them.
     pub remote: Vec<Vec<N>>,
 }
 
@@ -106,8 +107,9 @@ impl<N: Copy> Topology<N> {
         }
     }
 
-    /// Assigns the keys of the local datacenter according to a ring map. The nodes' tokens then
-    /// only serve as group ids.
+    /// Assigns hash ranges to the local datacenter's nodes as `owners` says, for a ring that has
+    /// been rescaled. A node's token then only identifies its replica group, and does not mark the
+    /// end of its range.
     pub fn set_owners(&mut self, owners: &Owners) {
         self.segments = segments(
             &self.datacenters,
@@ -117,8 +119,9 @@ impl<N: Copy> Topology<N> {
         );
     }
 
-    /// Returns a segment of a local group; `None` if no rack has that group. If the group owns no
-    /// keys, a placeholder segment is added that no token maps to.
+    /// Returns the index of a hash range (segment) that belongs to the local replica group with the
+    /// token `group`. `None` if no rack has a node with that token. If the group owns no keys, this
+    /// adds a placeholder segment that no key maps to.
     pub fn ensure_segment(&mut self, group: Token) -> Option<usize> {
         let mut nodes = self.racks().iter().flat_map(|rack| &rack.nodes);
         nodes.find(|(token, _)| *token == group)?;
@@ -139,7 +142,7 @@ impl<N: Copy> Topology<N> {
         if at == self.segments.len() { 0 } else { at }
     }
 
-    /// A segment by number; numbers come from [`Self::segment_of`].
+    /// The hash range with this index, and its owners. Indexes come from [`Self::segment_of`].
     pub fn segment(&self, number: usize) -> &Segment<N> {
         &self.segments[number]
     }

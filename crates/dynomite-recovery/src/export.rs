@@ -1,8 +1,10 @@
-//! `dynomite-sidecar export`: writes a backup as Redis commands, for people to read, search or
-//! pipe. A backup that consists of a store's files is written as a tar archive.
+//! Implements `dynomite-sidecar export`, which writes a backup as Redis commands, for people to
+//! read, search or pipe into a server. A backup that consists of a store's own files is written as
+//! a tar archive instead.
 //!
-//! It needs neither a ring nor Kubernetes. It takes the bucket's credentials from environment
-//! variables that are named like the entries of the store's Secret.
+//! The command needs neither a ring nor Kubernetes. It takes the bucket's credentials from
+//! environment variables. These have the same names as the entries of the Secret that a ring uses
+//! for the bucket.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -131,7 +133,7 @@ pub(crate) async fn export(arguments: &Arguments, out: &mut impl Write) -> anyho
     Ok(())
 }
 
-/// Exports an RDB file of any store.
+/// Exports a single RDB file that is not part of a backup.
 fn plain(arguments: &Arguments, path: &Path, out: &mut impl Write) -> anyhow::Result<()> {
     let mut file = io::BufReader::new(std::fs::File::open(path)?);
     if io::BufRead::fill_buf(&mut file)?.starts_with(b"*") {
@@ -195,7 +197,8 @@ fn encryption_key(arguments: &Arguments, id: &str) -> anyhow::Result<EncryptionK
     Ok(EncryptionKey::new(bytes))
 }
 
-/// The storage provider, and the key prefix of the backup.
+/// Parses the backup's location into the storage provider, and the prefix of the backup's object
+/// keys.
 fn place(arguments: &Arguments) -> anyhow::Result<(Provider, String)> {
     let location = arguments.location.as_str();
     let endpoint = arguments.endpoint.clone().map(Into::into);
@@ -379,7 +382,8 @@ mod tests {
         assert!(archive == zstd::decode_all(object).expect("zstd reads it"));
     }
 
-    /// An append-only file with an expiry that was extended, one that was removed, and a transaction.
+    /// An append-only file that extends one key's TTL, removes another key's TTL, and has a
+    /// transaction.
     fn append_only_file() -> Vec<u8> {
         let commands = "SELECT 0
             SET session alive
@@ -414,7 +418,7 @@ mod tests {
         assert_eq!(out, b"");
     }
 
-    /// Follows the procedure in docs/guides/migrate.md.
+    /// Tests the procedure for append-only files that docs/guides/migrate.md describes.
     #[tokio::test]
     async fn an_append_only_file_that_a_store_has_loaded_keeps_extended_expiries() {
         for server in stores::each() {
@@ -435,7 +439,8 @@ mod tests {
             assert_eq!(target.ask::<i64>(&[b"TTL", b"cart"]), -1);
             assert_eq!(target.ask::<i64>(&[b"GET", b"orders"]), 1);
 
-            // Redis 5 and later begin an append-only file with an RDB. Its commands must not be dropped.
+            // Since Redis 5, an append-only file begins with an RDB preamble. The export must
+            // refuse such a file, instead of silently dropping the commands after the preamble.
             let with_preamble = [rdb, append_only_file()].concat();
             assert!(export_file(&with_preamble, &mut Vec::new()).await.is_err());
         }

@@ -1,16 +1,17 @@
-//! Whether a node or a rack may be taken down now. No other module makes this decision. Each
-//! verdict has two parts:
+//! Decides whether a node or a rack may be taken down now. No other module makes this decision.
+//! Each decision answers two questions:
 //!
 //! - `disruption`: does the ring stay available?
 //! - `writes`: does the [gate](crate::gate) find acknowledged writes that no replica would have afterwards?
 //!
-//! `roll`, `replacement` and `removal` apply both parts. `roll` has the rules for a node without
-//! replicas, and `refusal` builds the refusals. `older_store` has the rules for a store that is too
-//! old to follow its leader.
+//! `roll`, `replacement` and `removal` ask both questions. `roll` also has the rules for a node
+//! without replicas. `refusal` builds the reasons why a node must stay. `older_store` has the rules
+//! for a store whose release is too old to apply its leader's writes.
 //!
-//! Two checks in `capabilities/roll` can delay a deletion that is allowed here: the replacement pod
-//! must pass its dry run, and the disruption budgets must allow the eviction. Likewise, a node that
-//! may copy a replica can still have to wait in the queue for copies.
+//! Two checks in `capabilities/roll` can delay a deletion that is allowed here: the API server must
+//! accept a dry run of the replacement pod, and the `PodDisruptionBudget`s must allow the eviction.
+//! Likewise, a node that is allowed to copy a replica's data may have to wait until other nodes
+//! have finished their copies.
 
 mod disruption;
 mod older_store;
@@ -66,7 +67,8 @@ mod tests {
                 "{racks} racks at {level:?}"
             );
         }
-        // The schema refuses a quorum with two racks, but the check must still handle such a ring.
+        // The CRD's schema refuses a quorum level with two racks. Test such a ring anyway, because
+        // `may_leave` must still handle it.
         let world = FakeCluster::settled(2, 1);
         let mut cluster = world.cluster();
         cluster.consistency.write = ConsistencyLevel::DcQuorum;
@@ -114,7 +116,8 @@ mod tests {
         assert_eq!(verdict(&world, "ring-b-1"), Ok(()));
     }
 
-    /// Takes `ring-a-0` out of the endpoints, with an engine that cannot start.
+    /// Puts the engine of `ring-a-0` into `CrashLoopBackOff`, and takes the pod out of the Service
+    /// endpoints.
     fn block(world: &mut FakeCluster) {
         let waiting = serde_json::json!({"waiting": {"reason": "CrashLoopBackOff"}});
         let status = serde_json::json!({"podIP": "10.0.0.1", "containerStatuses": [{

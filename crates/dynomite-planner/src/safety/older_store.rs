@@ -1,4 +1,5 @@
-//! A store that is too old to follow its leader is upgraded next, because a copy would not help it.
+//! Decides when to upgrade a store whose release is too old to apply its leader's writes. Such a
+//! store is upgraded next, because copying a replica's data would not help it.
 
 use super::disruption::{has_headroom, no_peer_copies};
 use super::refusal;
@@ -7,8 +8,8 @@ use crate::ring::{Node, Ring};
 use crate::spec::Cluster;
 use crate::wait::LeaveRefusal;
 
-/// Whether a node is behind because its store is too old, and its replacement pod would have a
-/// different store.
+/// Whether a node needs a store upgrade to catch up. That is so if the node has missed writes, its
+/// store is too old, and its next pod would have another store image or other modules.
 pub(crate) fn awaits_upgrade(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> bool {
     let is_too_old = || {
         node.order()
@@ -23,8 +24,8 @@ fn gets_other_store(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> bool
         .into_iter()
         .flat_map(|spec| &spec.containers);
     let store = containers.find(|it| it.name == "store");
-    // Check the template too: an admission policy may rewrite images, so that even an up-to-date
-    // pod has a different image.
+    // Compare the pod with its StatefulSet's template, and not only its image with the spec. An
+    // admission policy may rewrite images, so even an up-to-date pod may have a different image.
     let is_outdated = node
         .set
         .zip(node.pod)
@@ -34,7 +35,8 @@ fn gets_other_store(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> bool
     is_outdated && (has_other_image || node.modules() != Some(ring.modules.set()))
 }
 
-/// Why a node's store cannot load the data of any replica that has all writes, if that is known.
+/// Why a node's store is too old to load the data of any up-to-date replica. `None` unless that is
+/// known to be so.
 fn unreadable(ring: &Ring<'_>, node: &Node<'_>) -> Option<String> {
     let own = node.store()?.release();
     let is_donor = |it: &&Node<'_>| {
@@ -47,7 +49,8 @@ fn unreadable(ring: &Ring<'_>, node: &Node<'_>) -> Option<String> {
     why
 }
 
-/// Refuses a copy that would fail, or after which the store would reject replicated writes again.
+/// Checks that a node would be repaired by copying a replica's data. Fails if the node's store is
+/// too old to load that data, or would reject the leader's writes again afterwards.
 pub(super) fn copy_helps(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -62,10 +65,12 @@ pub(super) fn copy_helps(
     }
 }
 
-/// Whether the pod of a node that waits for its store's upgrade may be replaced now.
+/// Whether the operator may now replace the pod of a node whose store is too old to follow its
+/// leader.
 ///
-/// The usual rule would wait for ever: other old stores may be behind too, and then only upgrades
-/// restore the majority. So it is enough that the leader has every write.
+/// The usual rule, which needs a majority of up-to-date replicas, could block for ever. Other old
+/// stores may be behind too, and then only upgrades restore the majority. So it is enough that the
+/// leader has every write.
 pub(super) fn may_upgrade(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -73,8 +78,8 @@ pub(super) fn may_upgrade(
 ) -> Result<(), LeaveRefusal> {
     no_peer_copies(ring, node)?;
     if node.follows_home() {
-        // The home has every write, except pending local writes, which the data-loss check in
-        // `writes` covers.
+        // Allow the upgrade, because the home has every write. The exception is writes that this
+        // datacenter has not yet sent to the home, and the module `writes` checks for those.
         return Ok(());
     }
     let peers = || ring.holders(node.token).filter(|it| it.name != node.name);

@@ -1,4 +1,4 @@
-//! Turns the state of another node into the reason why a node may not be taken down.
+//! Builds the reasons for refusing to take a node down, such as "another replica is not ready".
 
 use crate::ring::Node;
 use crate::ring::handover::Gap;
@@ -32,8 +32,8 @@ pub(super) fn of_gap(gap: &Gap<'_>) -> LeaveRefusal {
     }
 }
 
-/// The command that deletes a rack that is being removed, and so discards the writes that only this
-/// rack has. The volumes are kept.
+/// The `kubectl` command with which an administrator forces the removal of this node's rack. The
+/// ring then loses the writes that only this rack has. The rack's volumes are kept.
 pub(crate) fn do_without(cluster: &Cluster, node: &Node<'_>) -> String {
     let (set, namespace) = (cluster.rack_name(&node.rack.name), &cluster.id.namespace);
     format!("kubectl delete statefulset {set} --namespace {namespace}")

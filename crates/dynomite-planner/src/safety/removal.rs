@@ -1,5 +1,5 @@
-//! Decides which of the racks removed from the spec is retired next, and when. A rack first stops
-//! counting for quorums, and is then deleted.
+//! Decides in which order, and when, the operator deletes the racks that were removed from the
+//! spec. A rack first stops counting for quorums, and is then deleted.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,8 +14,9 @@ use crate::ring::quorum_racks::Racks;
 use crate::spec::Cluster;
 use crate::wait::LeaveRefusal;
 
-/// The next rack to retire. Racks that have missed quorum writes go first, then other racks that
-/// are behind. That way the remaining racks still show which writes a majority had.
+/// Chooses the next rack to delete, among the racks that were removed from the spec. Racks that
+/// have missed quorum writes go first, then other racks that are behind. That way the remaining
+/// racks still show which writes a majority had.
 pub(crate) fn next_to_leave<'r>(ring: &'r Ring<'_>) -> Option<&'r str> {
     let mut racks = BTreeMap::<&str, (usize, usize)>::new();
     for node in ring.leaving_with_returning() {
@@ -29,7 +30,7 @@ pub(crate) fn next_to_leave<'r>(ring: &'r Ring<'_>) -> Option<&'r str> {
     next.map(|(rack, _)| rack)
 }
 
-/// The racks that every node is to count for a quorum; empty when every rack counts.
+/// The racks that the nodes must count for a quorum; empty when every rack counts.
 pub(crate) fn quorum_racks(cluster: &Cluster, ring: &Ring<'_>, now: Timestamp) -> Racks {
     let shorter = next_to_leave(ring).and_then(|rack| {
         let shorter = ring.counted.without(cluster, ring, rack)?;
@@ -39,7 +40,8 @@ pub(crate) fn quorum_racks(cluster: &Cluster, ring: &Ring<'_>, now: Timestamp) -
     shorter.unwrap_or_else(|| ring.counted.wanted.clone())
 }
 
-/// Whether a rack may be deleted. A ring that never served has nothing to lose.
+/// Whether a rack that was removed from the spec may be deleted now. Always allowed in a ring that
+/// has never served, because such a ring has no data to lose.
 pub(crate) fn may_remove(
     cluster: &Cluster,
     ring: &Ring<'_>,

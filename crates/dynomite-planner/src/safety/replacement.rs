@@ -12,7 +12,8 @@ use crate::wait::LeaveRefusal;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
-    /// An administrator asked for the replacement; `forced` accepts any loss.
+    /// An administrator asked for the replacement. With `forced`, the administrator accepts any
+    /// loss of data.
     Asked {
         forced: bool,
     },
@@ -23,11 +24,11 @@ pub(crate) enum Cause {
     VolumeLost {
         how: String,
     },
-    /// Its claim is terminating or gone. A new pod gets a new claim.
+    /// The node's PersistentVolumeClaim is terminating or deleted. A new pod gets a new claim.
     ClaimGone,
 }
 
-/// Whether a node may be replaced now.
+/// Whether the operator may now replace a node, which normally discards its pod and its volume.
 pub(crate) fn may_replace(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -55,10 +56,12 @@ pub(crate) fn may_replace(
     )
 }
 
-/// Whether the ring can do without a node's data. For a serving node, the rule of a roll applies.
-/// Replacing any other node does not reduce availability, but its data may be needed later. So
-/// every replica must be ready, except replicas that are permanently lost themselves. A durable
-/// ring must also be sure that the other replicas have every acknowledged write.
+/// Checks that the ring can do without a node's data.
+///
+/// A serving node is checked as in a rolling restart. Replacing any other node does not reduce
+/// availability, but its data may be needed later. So every other replica must be ready, unless it
+/// has lost its data for good. With `durability: Disk`, the other replicas must also be sure to
+/// have every acknowledged write.
 fn can_do_without(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -67,9 +70,9 @@ fn can_do_without(
     cause_of: impl Fn(&Node<'_>) -> Option<Cause>,
 ) -> Result<(), LeaveRefusal> {
     let peers = || ring.replicas(node.token).filter(|o| o.name != node.name);
-    // A replica with a terminating claim may lose its volume at any moment, so it does not count.
-    // The exception is that this node's claim is terminating too: if all claims were deleted, one
-    // node must go first.
+    // Do not count a replica whose volume claim is terminating, because it may lose its volume at
+    // any moment. Make an exception if this node's claim is terminating too: when all claims were
+    // deleted, one node must be replaced first.
     let loses_volume =
         |it: &Node<'_>| (it.claim).is_some_and(|it| it.metadata.deletion_timestamp.is_some());
     let whole = |peer: &Node<'_>| {
@@ -80,17 +83,18 @@ fn can_do_without(
     };
     no_peer_copies(ring, node)?;
     if !ring.peers_of(node).any(whole) {
-        // The node still serves, and a replica is about to copy it.
+        // No other replica has all the data, so refuse. If this node still serves and a replica is
+        // starting, give that replica as the reason, because it is about to copy this node.
         let comes = peers().find(|peer| node.may_serve() && is_coming(peer));
         return Err(comes.map_or(LeaveRefusal::OnlyCopy, refusal::node_down));
     }
-    // The failed copy would have replaced this node's data anyway, whatever the other replicas
-    // have.
+    // Allow the replacement if the node keeps failing to load a copy from a donor. That copy would
+    // have overwritten the node's data anyway, whatever the other replicas have.
     if node.cannot_take_copy() {
         return Ok(());
     }
-    // Waiting does not bring a lost volume back, and the token may need this replica for its
-    // majority.
+    // Replace a node with a lost volume at once. Waiting does not bring the volume back, and the
+    // token may need this replica for its majority.
     if matches!(cause, Cause::VolumeLost { .. }) && !node.ready() && !cluster.is_durable() {
         return Ok(());
     }
@@ -107,12 +111,13 @@ fn can_do_without(
     if node.ready() {
         return can_spare(cluster, ring, node);
     }
-    // If the claim is already deleted, the decision to discard the data has been made.
+    // Skip the durability check if the volume claim is already deleted, because whoever deleted it
+    // has decided to discard the data.
     if *cause == Cause::ClaimGone || !ring.counts(node) {
         return Ok(());
     }
-    // The operator must check durability here, because the engines do not wait for a replica that
-    // returns empty.
+    // Check here that enough other replicas have the writes on disk. The engines do not protect
+    // those writes, because they do not wait for a replica that returns with an empty volume.
     let racks = ring.counted.racks(cluster);
     match durability::shortfall(cluster, ring, node.token, racks, |it| ring.counts(it)) {
         None => Ok(()),
@@ -128,7 +133,8 @@ pub(crate) fn is_coming(node: &Node<'_>) -> bool {
     node.blocker.is_none() && moves
 }
 
-/// Why replacing the pod of a dead container would be harmful; `None` if it is safe.
+/// Why it would be harmful to delete a node's pod in order to restart its dead `container`; `None`
+/// if that is safe.
 pub(crate) fn risk_of_reviving(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -141,7 +147,8 @@ pub(crate) fn risk_of_reviving(
     let safe = if cluster.persistent() {
         cluster.racks.len() > 1 || survives_restart(cluster, node).is_ok()
     } else {
-        // If the store's container is dead, its in-memory data is already gone.
+        // Without persistence, a new pod is safe if all other replicas are ready. It is also safe
+        // if the dead container is the store, because the data in memory is then already gone.
         let mut others = ring
             .holders(node.token)
             .filter(|other| other.name != node.name)

@@ -1,6 +1,8 @@
-//! Decides whether a roll may replace an outdated pod, deletes it at once, or skips it.
+//! Decides what a rolling restart does with an outdated pod: replace it when that is safe, delete
+//! it at once, or skip it.
 //!
-//! A ring of one rack keeps its pods if a new pod would lose the data, or ignore its files.
+//! In a ring of one rack, a pod is not replaced if the new pod would lose the data, or would ignore
+//! the files on the volume.
 
 use dynomite_api::annotations::ANNOTATION_PERSISTENCE;
 use dynomite_api::contract::{NodePhase, NodeReport, Persistence, ProofKind};
@@ -29,8 +31,8 @@ pub(crate) fn may_roll(
         may_upgrade(cluster, ring, node)?;
         return may_give_up(cluster, ring, node.token, Change::Upgrade(&node.name), now);
     }
-    // Wait for restarted containers to become stable. A crashing container is briefly ready, and
-    // the roll could otherwise spread it to all pods.
+    // Wait while another pod has a container that has restarted recently. A crashing container is
+    // briefly ready, so the rolling restart could otherwise spread the fault to all pods.
     let is_unsteady =
         |other: &&Node<'_>| other.name != node.name && other.has_unsteady_container(now);
     if let Some(other) = ring.nodes.iter().find(is_unsteady).filter(|_| node.ready()) {
@@ -42,8 +44,9 @@ pub(crate) fn may_roll(
     may_leave(cluster, ring, node, now)
 }
 
-/// Whether new pods would start without a setting of the spec. Refusals by stores of another image
-/// do not count: the declared image may accept the setting.
+/// Whether the spec has a setting that is invalid or that a store rejects, so that new pods would
+/// start without it. Only stores that run the spec's image count, because that image may accept a
+/// setting that another image rejects.
 fn refuses_a_setting(cluster: &Cluster, ring: &Ring<'_>) -> bool {
     let declared = cluster.spec.store.image.as_str();
     let refuses = |node: &Node<'_>| {
@@ -54,8 +57,9 @@ fn refuses_a_setting(cluster: &Cluster, ring: &Ring<'_>) -> bool {
     !cluster.faults.is_empty() || ring.nodes.iter().any(refuses)
 }
 
-/// Whether a pod can be deleted at once. It is not ready and holds no needed data, and it is
-/// blocked, has failed, or belongs to a ring that never served.
+/// Whether a pod can be deleted without waiting for the other replicas. The pod must be unready and
+/// hold no needed data. It must also be unable to run, have failed, or belong to a ring that has
+/// never served.
 pub(crate) fn may_delete_at_once(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> bool {
     if node.passes_own_probes() || would_lose(cluster, ring, node) {
         return false;
@@ -64,9 +68,10 @@ pub(crate) fn may_delete_at_once(cluster: &Cluster, ring: &Ring<'_>, node: &Node
     node.blocker.is_some() || ring.served_since.is_none() || has_failed
 }
 
-/// Whether deleting the pod could lose data. Proven data always counts. In a memory-only ring even
-/// unproven data counts, because it may be the best that is left. A running store that is
-/// unreachable is assumed to have data.
+/// Whether deleting the pod could lose data that the ring needs. Data with a proof is always
+/// needed. In a ring without persistence, even data without a proof is needed, because it may be
+/// the best that is left. If the operator cannot reach a node whose store is running, it assumes
+/// that the store has data.
 fn would_lose(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> bool {
     let volatile = !cluster.persistent() && ring.served_since.is_some();
     match &node.report {
@@ -84,13 +89,14 @@ fn store_runs(pod: &Pod) -> bool {
     pod_status::state(pod, "store").is_some_and(|state| state.running.is_some())
 }
 
-/// Whether a roll skips a node. A held node must stay out of service, but a new pod would serve.
+/// Whether a rolling restart skips a node. It skips a node that was told to stay out of service
+/// ("held"), because a new pod would start serving.
 pub(crate) fn is_exempt_from_roll(cluster: &Cluster, node: &Node<'_>) -> bool {
     node.held() || node.is_held_unheard(cluster)
 }
 
-/// Whether the data of a node without replicas survives the deletion of its pod, on its volume or
-/// in the home datacenter.
+/// Checks that the data of a node without replicas survives the deletion of its pod, either on its
+/// volume or in the home datacenter.
 pub(crate) fn survives_restart(cluster: &Cluster, node: &Node<'_>) -> Result<(), LeaveRefusal> {
     if cluster.persistent() && !changes_persistence(cluster, node) || node.reaches_home() {
         Ok(())
@@ -109,20 +115,21 @@ fn changes_persistence(cluster: &Cluster, node: &Node<'_>) -> bool {
     node.heard().is_some_and(needs_other_persistence)
 }
 
-/// Whether the node's store last ran with a different persistence mode from the one in its desired
-/// document.
+/// Whether the node's store last ran with a different persistence mode from the one that the
+/// operator has sent to the sidecar.
 fn needs_other_persistence(report: &NodeReport) -> bool {
     let mut waiting = report.restart_required.iter();
     waiting.any(|name| name == "store.persistence")
 }
 
-/// Whether a ring of one rack would lose its only copy, because a store with a different
-/// persistence mode ignores the existing files.
+/// Whether replacing the pod would lose the only copy of the data in a ring of one rack. That
+/// happens if the persistence mode changes, because the new store then ignores the existing files.
 fn would_ignore_only_files(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> bool {
     let made_with = node.pod_annotation(ANNOTATION_PERSISTENCE);
     let has_files = made_with.is_none_or(|it| it != Persistence::None.name());
-    // If the store never ran in this pod, the pod's annotation says nothing about the files. They
-    // were written by the store of an earlier pod.
+    // If the store has never run in this pod, trust the sidecar's report instead of the pod's
+    // annotation. The files were written in an earlier pod, so this pod's annotation says nothing
+    // about them.
     let is_current = node
         .document()
         .is_some_and(|it| it.cluster_generation == cluster.generation);

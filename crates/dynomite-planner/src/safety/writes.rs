@@ -1,5 +1,9 @@
-//! Runs the data-loss check ([gate](crate::gate)) for each change that discards data, and decides
-//! whether the change waits or accepts the loss.
+//! Checks whether a change that discards a node's data would lose acknowledged writes, using the
+//! [gate](crate::gate) module. If so, decides whether the change waits or accepts the loss.
+//!
+//! In the table, writes are "numbered" if the nodes report their sequence numbers. A "comparison"
+//! compares and repairs the keys of a token's replicas. "Local writes" are writes that this
+//! datacenter has acknowledged and has yet to send to the home.
 //!
 //! | writes at risk | the change waits for | it proceeds and records the loss |
 //! |---|---|---|
@@ -11,8 +15,8 @@
 //! | unreplicated writes at `DC_ONE` | their merge | after `waitSeconds` |
 //! | pending local writes | the home | |
 //!
-//! With `afterwards: Ask` or `durability: Disk`, the waits have no timeout, so none of them ends in
-//! a loss.
+//! With `afterwards: Ask` or `durability: Disk`, `waitSeconds` does not apply. The change then
+//! waits without a timeout, instead of accepting the loss.
 
 use dynomite_api::Token;
 use dynomite_api::contract::{ConsistencyLevel, OrderFacts, Received};
@@ -32,34 +36,37 @@ use crate::wait::LeaveRefusal;
 pub(crate) enum Change<'n> {
     /// This node gets a new pod, and keeps its volume.
     Restart(&'n str),
-    /// Like `Restart`, for a node that needs a copy and a newer store.
+    /// Like `Restart`, for a node that needs a newer store and must then copy a replica's data.
     Upgrade(&'n str),
     /// This node gets a new pod and an empty volume.
     Replacement(&'n str),
-    /// This node copies a replica.
+    /// This node discards its data, and copies the data of another replica (a full resync).
     Renewal(&'n str),
-    /// This rack, which is being removed, stops counting for quorums. Its sequence numbers then no
-    /// longer show which writes a quorum had.
+    /// This rack, which is being removed, stops counting for quorums. The operator can then no
+    /// longer use the rack's reports to tell which writes a quorum had.
     Dismissal(&'n str),
     /// This rack, which was removed from the spec, is deleted.
     Removal(&'n str),
     Hibernation,
 }
 
-/// Writes that a change loses. The step that makes the change must record them.
+/// Acknowledged writes that are lost by a change to the ring. The planner step that makes the
+/// change must record the loss for the status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GivenUp {
     pub(crate) node: String,
     pub(crate) reason: LossReason,
-    /// 0 if the number is unknown.
+    /// The number of lost writes; 0 if the number is unknown.
     pub(crate) writes: u64,
     pub(crate) message: String,
 }
 
-/// Whether a change may be made now, and which writes it loses.
+/// The decision about a change. `Ok` allows the change and lists the writes that it loses. `Err`
+/// says why the change must wait.
 pub type Verdict = Result<Vec<GivenUp>, LeaveRefusal>;
 
-/// Whether a change may discard data of a token.
+/// Decides whether `change` may go ahead for one token, given the acknowledged writes that it could
+/// lose.
 pub(crate) fn may_give_up(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -82,7 +89,7 @@ pub(crate) fn may_give_up(
     question.answer()
 }
 
-/// As [`may_give_up`], for a change of all tokens.
+/// Like [`may_give_up`], for a change that affects all tokens.
 pub(crate) fn may_give_up_any(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -96,8 +103,8 @@ pub(crate) fn may_give_up_any(
     Ok(given_up)
 }
 
-/// The writes at `DC_ONE` that a comparison of the token's replicas undoes, because most replicas
-/// do not have them.
+/// The `DC_ONE` writes that are lost when the token's replicas are compared and repaired key by
+/// key. Most replicas do not have these writes, and the repair keeps the majority's value.
 pub(crate) fn outvoted(cluster: &Cluster, ring: &Ring<'_>, token: Token) -> Vec<GivenUp> {
     let Some(holdings) = ring.sync.holdings(token).filter(|_| writes_at_one(cluster)) else {
         return Vec::new();
@@ -120,8 +127,9 @@ pub(crate) fn outvoted(cluster: &Cluster, ring: &Ring<'_>, token: Token) -> Vec<
     names.filter_map(of_node).collect()
 }
 
-/// The writes that a comparison may undo, because a voting replica has lost its data, or may have
-/// lost its last second of writes in a crash.
+/// The writes that may be undone when the token's replicas are compared and repaired key by key.
+/// Writes are at risk if a voting replica has lost its data, or may have lost its last second of
+/// writes in a crash.
 pub(crate) fn undecided(ring: &Ring<'_>, token: Token) -> Vec<GivenUp> {
     let of_node = |node: &Node<'_>| GivenUp {
         node: node.name.clone(),
@@ -147,17 +155,18 @@ pub(crate) fn undecided(ring: &Ring<'_>, token: Token) -> Vec<GivenUp> {
     named.into_iter().map(of_node).collect()
 }
 
-/// The writes at `DC_ONE` that are lost with a terminating pod of a classical ring without
-/// persistence. They must be counted now: a drain or a manual deletion bypasses the data-loss
-/// check, and no report shows these writes afterwards.
+/// The `DC_ONE` writes that are lost when this node's pod terminates, in a leaderless ("classical")
+/// ring without persistence. The operator must count them while the pod still exists, because no
+/// report shows them afterwards. It cannot count them earlier, because a drain or a manual deletion
+/// bypasses its data-loss check.
 pub(crate) fn ending(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Option<GivenUp> {
     let is_classical = ring.holders(node.token).all(|it| it.order().is_none());
     let ends =
         node.terminating() && !cluster.persistent() && writes_at_one(cluster) && is_classical;
     let own = node.engine().filter(|_| ends)?.received.as_ref()?;
     let peers = ring.peers_of(node).filter(|it| it.has_proof());
-    // The node notices a partition before its replicas do, so they still treat its last writes as
-    // in flight. In that case count those writes too.
+    // If the node cannot reach a quorum, also count the writes that its replicas still treat as in
+    // flight. The node notices a network partition before its replicas do.
     let count = if node.refuses_quorum() {
         Received::awaits
     } else {
@@ -175,9 +184,9 @@ pub(crate) fn ending(cluster: &Cluster, ring: &Ring<'_>, node: &Node<'_>) -> Opt
     })
 }
 
-/// The committed writes that may be lost when racks that have lost their volumes stop counting for
-/// quorums. The engines would not record this loss, because the remaining replicas then form a
-/// majority.
+/// The committed writes that may be lost when racks with lost volumes stop counting for quorums.
+/// The operator must record this loss. The engines would not notice it, because the remaining
+/// replicas then form a majority.
 pub(crate) fn outnumbered(cluster: &Cluster, ring: &Ring<'_>, token: Token) -> Option<GivenUp> {
     let (present, wanted) = (ring.counted.in_use.first()?, &ring.counted.wanted);
     let is_dropped = |rack: &String| !wanted.contains(rack) && cluster.rack_spec(rack).is_some();
@@ -264,8 +273,9 @@ impl Question<'_, '_> {
         }
     }
 
-    /// What happens to each replica's data, for each possible course of the change. Nodes that are
-    /// behind are assumed to copy the reference replica.
+    /// The possible outcomes of the change. Each outcome says for every replica whether its data
+    /// stays, is deleted, or is overwritten by a copy. Nodes that have missed writes are assumed to
+    /// copy the reference replica, which is the one whose data loses the fewest writes.
     fn outcomes(&self) -> Vec<Vec<Fate>> {
         let is_behind = |node: &Node<'_>| self.ring.sync.behind(&node.name).is_some();
         let renewed = |node: &Node<'_>| match self.holdings.reference {
@@ -291,8 +301,8 @@ impl Question<'_, '_> {
                 };
                 donors.map(with).collect()
             }
-            // Racks that are being removed are not repaired, and are deleted one by one. Check both
-            // the final state and this step alone.
+            // Check two outcomes: all removed racks are gone, or only this rack is gone. Removed
+            // racks are deleted one by one, and their nodes are not repaired meanwhile.
             Change::Dismissal(_) | Change::Removal(_) => {
                 let with = |all_leave: bool| {
                     fates(&|it| match (is_declared(it), all_leave || self.takes(it)) {
@@ -303,7 +313,9 @@ impl Question<'_, '_> {
                 };
                 vec![with(true), with(false)]
             }
-            // The replicas of a classical ring keep their files, and merge them after hibernation.
+            // A leaderless ring loses nothing by hibernating, because its replicas keep their files
+            // and merge their data afterwards. In a ring with leaders, the writes of an unreachable
+            // node are at risk.
             Change::Hibernation => vec![fates(&|it| {
                 if self.is_ordered() && may_take_writes(it) {
                     Fate::Leaves
@@ -328,17 +340,19 @@ impl Question<'_, '_> {
         if !risk.of_quorum || comparison == Comparison::Done {
             return Ok(());
         }
-        // The comparison must wait for two kinds of replica. Without a voting replica, a key's
-        // older value may win. Without the reference replica, the repairs would not reach the nodes
-        // that copy it.
+        // Before the replicas' keys are compared and repaired, wait for two kinds of replica. Wait
+        // for voting replicas, because without their vote a key's older value may win. Wait for the
+        // reference replica, which lagging nodes will copy, because otherwise those nodes would not
+        // get the repairs.
         let is_needed = |x: &usize| {
             let (node, is_reference) = (self.nodes[*x], self.holdings.reference == Some(*x));
-            // After a long partition, a node reports its writes before its pod is ready again, so
-            // wait for it.
+            // Also wait for a node that has a proof and is not ready yet. After a long network
+            // partition, a node reports its writes before its pod is ready again.
             let is_back = node.has_proof() && !node.terminating();
             let is_awaited = self.holdings.replicas[*x].votes && (is_back || self.is_awaited(node));
-            // A node that has left the Services for its own copy must not block that copy, or the
-            // instruction would be withdrawn.
+            // Do not wait for the node whose full resync is being checked. It is unready because it
+            // has left the Services for that resync, and waiting for it would make the operator
+            // cancel the resync.
             let is_leaving = self.change == Change::Renewal(&node.name) && node.is_to_renew();
             !node.ready() && !is_leaving && (is_reference || is_awaited)
         };
@@ -350,7 +364,7 @@ impl Question<'_, '_> {
         }
     }
 
-    /// Whether a node may have writes that appear in no report.
+    /// `Unknown` if a node may have writes that no node's report shows; otherwise `Missed`.
     fn unseen_hold(&self, node: &Node<'_>) -> Hold {
         let may_have = match self.change {
             Change::Dismissal(_) | Change::Removal(_) => {
@@ -358,8 +372,8 @@ impl Question<'_, '_> {
                     node.has_proven_files() && (!node.has_proof() || node.terminating());
                 node.report.is_err() || node.in_doubt().is_some() || has_files
             }
-            // These changes keep the files of other nodes, so only a node that may still accept
-            // writes is a risk.
+            // Only a node that may still be accepting writes is a risk here, because the remaining
+            // kinds of change keep the files of other nodes.
             _ => may_take_writes(node) && !self.replicas_get_its_writes(),
         };
         if may_have || node.is_approximate() && !self.is_ordered() {
@@ -369,9 +383,9 @@ impl Question<'_, '_> {
         }
     }
 
-    /// Whether the replicas report that they receive the writes of a node that the operator cannot
-    /// reach. Also true if an engine does not number its writes: it could never report that, so a
-    /// wait would never end.
+    /// Whether the replicas report that they still receive the writes of a node that the operator
+    /// cannot reach. Also true if an engine gives its writes no sequence numbers. Such an engine
+    /// could never report this, so the operator would wait for ever.
     fn replicas_get_its_writes(&self) -> bool {
         if !self.is_ordered() {
             return self.holdings.hear_silent_engine || self.ring.sync.unnumbered().is_some();
@@ -382,8 +396,8 @@ impl Question<'_, '_> {
         })
     }
 
-    /// Decides about a node that may have unreported writes. Fails if the change must wait.
-    /// Otherwise returns whether acknowledged writes may be lost.
+    /// Decides whether the change must wait for a node that may have unreported writes, and returns
+    /// an error if so. Otherwise returns whether the change may lose acknowledged writes.
     fn settle_unseen(&self, node: &Node<'_>, risk: Risk) -> Result<bool, LeaveRefusal> {
         if node.is_approximate() && node.in_doubt().is_none() {
             self.settle_numbered(risk)?;
@@ -399,21 +413,24 @@ impl Question<'_, '_> {
             .nodes
             .iter()
             .filter_map(|it| it.order()?.unheard_seconds);
-        // An administrator who asks to replace an unreachable node does not expect it to return.
+        // Do not wait for an unreachable node that is itself being replaced. An administrator who
+        // asks for that does not expect the node to return.
         let may_return = self.change != Change::Replacement(&node.name) && may_take_writes(node);
         let may_merge = at_one && may_return && self.may_wait_after(unheard.min());
         if self.runs_in_leaving_rack(node) || (of_quorum || may_merge) && self.is_awaited(node) {
             return Err(refusal::node_unknown(node));
         }
-        // A restarting classical node has not passed its writes on, and reports no sequence numbers
+        // Treat the writes of a restarting node in a removed rack of a leaderless ring as unknown.
+        // The node has not passed its writes on to its replicas, and reports no sequence numbers
         // yet.
         let is_restarting = !self.is_ordered() && !node.has_proof() && self.ring.is_leaving(node);
         let is_unknown = node.report.is_err() || node.in_doubt().is_some() || is_restarting;
         Ok(of_quorum || at_one && is_unknown)
     }
 
-    /// Whether the node is in a removed rack and may still be running with unknown writes. An
-    /// administrator must decide about it, because its clients may still be writing.
+    /// Whether the node is in a removed rack, and may still be running with writes that the
+    /// operator cannot see. Clients may still be writing to such a node, so only an administrator
+    /// may decide to delete it.
     fn runs_in_leaving_rack(&self, node: &Node<'_>) -> bool {
         self.change != Change::Hibernation
             && self.ring.is_leaving(node)
@@ -439,8 +456,8 @@ impl Question<'_, '_> {
         !self.cluster.gives_up_by_timer() || unheard.is_none_or(|it| it < limit)
     }
 
-    /// Whether writes that only the replica `holder` has are at risk. `gives_up` says whether the
-    /// change discards them.
+    /// Whether the change would lose writes that only the replica with index `holder` has.
+    /// `gives_up` says whether the change discards that replica's copy of them.
     fn loses_alone(&self, holder: usize, gives_up: bool) -> bool {
         let mut holds = vec![Hold::Missed; self.nodes.len()];
         let mut fates = vec![Fate::Stays; self.nodes.len()];
@@ -451,9 +468,9 @@ impl Question<'_, '_> {
         self.risk(&holds, &fates).is_some()
     }
 
-    /// Whether the change discards a node's journal of pending local writes. Replicas are not
-    /// considered: the reports only count pending writes, and do not show whether a replica has the
-    /// same ones.
+    /// Whether the change discards a node's journal, the queue of acknowledged writes that have yet
+    /// to reach the home. The journals of other replicas are ignored, because the nodes report only
+    /// how many writes are queued, and not which ones.
     fn ends_journal(&self, node: &Node<'_>) -> bool {
         match self.change {
             Change::Restart(_) | Change::Upgrade(_) => {
@@ -465,30 +482,34 @@ impl Question<'_, '_> {
         }
     }
 
-    /// Whether the change prevents the merge of a node's unreplicated writes. A restart of any
-    /// replica does: it ends the log that the merge needs, and the node must then take a full copy.
+    /// Whether the change prevents a node's unreplicated writes from being merged into the leader's
+    /// data. A restart of any replica prevents that. The restart discards the replication log that
+    /// the merge needs, and the node must then do a full resync.
     fn ends_merge(&self, node: &Node<'_>) -> bool {
         match self.change {
-            // Do not block another replica's copy: the writes may be unreplicated only because that
-            // replica needs its copy, or still counts for the quorum.
+            // Do not block the full resync of another replica. This node's writes may be
+            // unreplicated only because that replica needs the resync, or still counts for the
+            // quorum.
             Change::Renewal(_) | Change::Upgrade(_) => self.takes(node),
-            // A replica that stops counting cannot become the leader that merges the writes. But if
-            // there is no majority, dropping that replica may be the only way to regain one.
+            // Keep the rack in the quorum for now, because its replica could otherwise not become
+            // the leader that merges the writes. But do not keep it if there is no majority,
+            // because dropping it may be the only way to regain one.
             Change::Dismissal(_) => {
                 let has_majority = |it: &&Node<'_>| it.order().is_some_and(|it| it.majority);
                 !self.takes(node) && self.nodes.iter().any(has_majority)
             }
-            // A node that is not ready cannot help with a merge, and its replicas may need its
-            // replacement to regain their majority.
+            // Block only the replacement of a ready node. An unready node cannot help to merge the
+            // writes, and the other replicas may need its replacement to regain their majority.
             Change::Replacement(_) => self.nodes.iter().any(|it| self.takes(it) && it.ready()),
             _ => true,
         }
     }
 
-    /// Whether a merge may still save the unreplicated writes of a node.
+    /// Whether a node has unreplicated writes that may still be merged into the leader's data, so
+    /// that waiting is worthwhile.
     fn awaits_merge(&self, node: &Node<'_>) -> bool {
-        // A removed node gets no later chance to merge, so also count the writes that it may accept
-        // until its pod stops.
+        // For a node that is being removed, also count the writes that it may accept until its pod
+        // stops. It gets no later chance to hand those writes to a leader.
         let takes_more = matches!(self.change, Change::Removal(_))
             && self.takes(node)
             && writes_at_one(self.cluster)
@@ -499,8 +520,9 @@ impl Question<'_, '_> {
         else {
             return false;
         };
-        // Also check the replicas' readiness, because the engine may not have noticed yet that a
-        // replica serves again.
+        // Look for a replica that could take over the writes. Check the replicas' readiness as well
+        // as this engine's report, because the engine may not have noticed yet that a replica
+        // serves again.
         let has_taker = facts.lone_writes.is_some_and(|it| it.has_taker)
             || !facts.needs_copy && self.ring.peers_of(node).any(Node::ready);
         has_taker && !facts.apart && self.may_wait_after(facts.unheard_seconds)
@@ -509,8 +531,9 @@ impl Question<'_, '_> {
     fn given_up(&self, node: &Node<'_>, is_unseen: bool) -> Option<GivenUp> {
         let name = &node.name;
         let is_removed = matches!(self.change, Change::Removal(_));
-        // Do not count a loss twice. An engine that records its own losses does so when it discards
-        // its data, and knows the final number.
+        // Leave the loss to the engine if the engine records its own losses, so that the loss is
+        // not counted twice. The engine records it when it discards its data, and knows the final
+        // number then.
         let records = self.is_ordered() && facts(node).is_some_and(|it| it.losses.is_some());
         let is_dropped = self.change != Change::Hibernation
             && (is_removed || !records)

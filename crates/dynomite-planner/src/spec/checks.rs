@@ -1,4 +1,5 @@
-//! The checks of a spec. Each check adds what is wrong to the violations that were found so far.
+//! Validates the parts of a DynomiteCluster's spec. Each function appends the errors that it finds
+//! to `found`.
 
 use dynomite_api::Token;
 use dynomite_api::contract::ClusterRef;
@@ -99,7 +100,7 @@ pub(super) fn identity(resource: &DynomiteCluster, found: &mut Vec<Violation>) -
     id
 }
 
-/// Whether a text may name a Service: RFC 1035.
+/// Whether a text is a valid name for a Service (an RFC 1035 label).
 fn is_service_name(text: &str) -> bool {
     let ok = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
     text.bytes().all(ok)
@@ -190,7 +191,8 @@ pub(crate) fn check_abilities(spec: &DynomiteClusterSpec, found: &mut Vec<Violat
     }
 }
 
-/// The tokens of a rack by ordinal, and whether the spec names them.
+/// The tokens of a rack's nodes, by pod ordinal. The flag is true if the spec lists the tokens, and
+/// false if they are the defaults.
 pub(crate) fn declared_tokens(
     spec: &DynomiteClusterSpec,
     found: &mut Vec<Violation>,
@@ -229,8 +231,9 @@ pub(crate) fn declared_tokens(
     }
 }
 
-/// The default tokens of a rack, by ordinal. The formula, [`Token::evenly_spread`], is frozen:
-/// existing rings and Dynomite-manager use it.
+/// The default tokens of a rack's nodes, by pod ordinal. The formula, [`Token::evenly_spread`],
+/// must never change. Existing rings use it, and so does Dynomite-manager, Netflix's original
+/// sidecar.
 pub(crate) fn by_formula(nodes: u32) -> Vec<Token> {
     (0..nodes)
         .filter_map(|i| Token::evenly_spread(i, nodes))

@@ -1,4 +1,4 @@
-//! A validated `DynomiteCluster`, with its defaults resolved.
+//! Validates a `DynomiteCluster`, and resolves its defaults and annotations into a [`Cluster`].
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -38,9 +38,11 @@ pub struct Defaults {
     pub sidecar_image: String,
     /// The engine's image where `spec.dynomite.image` is absent.
     pub engine_image: String,
-    /// `imagePullPolicy` of both; the API server's default when absent.
+    /// The `imagePullPolicy` of the sidecar and engine images; `None` leaves it to the API server's
+    /// default.
     pub image_pull_policy: Option<String>,
-    /// Whether the API server knows `PreferSameZone`, the name that `PreferClose` has since 1.34.
+    /// Whether the API server accepts `trafficDistribution: PreferSameZone` in a Service. Before
+    /// Kubernetes 1.34, that value was called `PreferClose`.
     pub knows_same_zone: bool,
 }
 
@@ -55,14 +57,17 @@ pub struct Cluster {
     pub restarted_at: Option<String>,
     /// The operator image that an administrator has approved for this ring's pods, by annotation.
     pub approved_image: Option<String>,
-    /// The generation of the spec that an administrator has exempted from the checks of a change,
-    /// by annotation.
+    /// The generation of the spec for which an administrator has switched off the safety checks of
+    /// a rollout or rescale, such as the dry run of new pods. From an annotation.
     pub unchecked_generation: Option<i64>,
-    /// The number of missed writes that an administrator has acknowledged, by annotation.
+    /// How many writes other datacenters may have missed without a warning. An administrator
+    /// accepts this number with an annotation.
     pub accepted_missed_writes: Option<u64>,
-    /// A number of nodes per rack to check for feasibility, by annotation.
+    /// A value of `nodesPerRack` for which an administrator has requested a dry run of a rescale,
+    /// by annotation.
     pub size_to_check: Option<u8>,
-    /// The value of the annotation that accepts the risk of `DC_ONE`.
+    /// The value of the annotation with which an administrator accepts that a failover at `DC_ONE`
+    /// can lose writes.
     pub dc_one_acceptance: Option<String>,
     /// The end of a maintenance window that an administrator has opened, by annotation.
     pub(crate) maintenance_until: Option<String>,
@@ -75,29 +80,32 @@ pub struct Cluster {
     pub catalog_asked: Option<String>,
     /// The racks that should have no leaders, by annotation.
     pub no_leaders_in: Vec<String>,
-    /// The value of the annotation that accepts a loss of data. It identifies the loss, for example
-    /// by the ring's UID or a digest of the home's CA.
+    /// The value of the annotation with which an administrator accepts a loss of data. The value
+    /// identifies the loss, for example by the ring's UID or a digest of the home's CA.
     pub(crate) loss_accepted_for: Option<String>,
-    /// The kind of autoscaler that reads `status.selector`, by annotation.
+    /// The kind of autoscaler, such as `vertical`, for which `status.selector` must select pods.
+    /// From an annotation.
     pub(crate) autoscaler: Option<String>,
     pub annotation_keys: Vec<String>,
     /// A digest of all annotations. When it changes, the operator reads the Secrets with passwords
     /// and certificates again.
     pub annotations_digest: String,
-    /// The last handled time of each schedule, from the status.
+    /// For each backup schedule, the last scheduled time that the operator has handled. From the
+    /// status.
     pub schedules_heeded: BTreeMap<String, Timestamp>,
-    /// The state of `spec.refresh`, from the status.
+    /// The state of the scheduled restores from another ring's backups (`spec.refresh`). From the
+    /// status.
     pub refreshed: Option<RefreshStatus>,
     /// Since when the ring has served, from the status.
     pub served_since: Option<Timestamp>,
     /// The racks that count for a quorum, from the status.
     pub status_quorum_racks: Vec<String>,
-    /// The tokens the status holds, by node name.
+    /// The token of each node, by node name. From the status.
     pub status_tokens: BTreeMap<String, Token>,
     pub status_access: Option<AccessStatus>,
     pub(crate) status_home: Option<HomeStatus>,
     pub(crate) status_windows: Vec<RestoreWindow>,
-    /// When a replay of the archive has last succeeded, by the status.
+    /// When the archived write log was last replayed successfully. From the status.
     pub(crate) last_replay: Option<Timestamp>,
     pub status_hash_tag: Option<String>,
     /// The last address of each node, from the status. While a node has no pod, its peers keep it
@@ -105,15 +113,16 @@ pub struct Cluster {
     pub status_addresses: BTreeMap<String, String>,
     /// The UIDs of the pods that the status shows as held (kept out of service).
     pub(crate) status_held: Vec<String>,
-    /// Its racks, in the order of the spec.
+    /// The ring's racks, in the order of the spec.
     pub racks: Vec<DeclaredRack>,
-    /// The tokens of each rack by ordinal, by the spec or by the formula.
+    /// The tokens of a rack's nodes by pod ordinal, which are the same in every rack. They are
+    /// listed in the spec, or else evenly spread.
     pub tokens: Vec<Token>,
     pub tokens_given: bool,
-    /// The seeds of remote datacenters.
+    /// The nodes of other datacenters, as the spec lists them in `seeds`.
     pub remote_peers: Vec<Peer>,
     pub remotes: Vec<Remote>,
-    /// How many replicas must agree.
+    /// The consistency levels for reads and writes.
     pub consistency: ReadWriteConsistency,
     pub engine: EngineSettings,
     pub store: StoreSettings,
@@ -123,11 +132,11 @@ pub struct Cluster {
     pub left_out: Vec<Violation>,
     pub(crate) extension: PodExtension,
     pub health: HealthSettings,
-    /// How many nodes may copy at once.
+    /// How many nodes may copy data from a donor at the same time.
     pub max_parallel: usize,
     pub storage: StorageSpec,
     pub defaults: Defaults,
-    /// The spec, for fields that go into objects unchanged.
+    /// The raw spec, for the fields that are copied unchanged into Kubernetes objects.
     pub spec: DynomiteClusterSpec,
 }
 
@@ -146,7 +155,7 @@ pub struct Violation {
     pub message: String,
 }
 
-/// Everything that is wrong with a resource, never empty.
+/// The validation errors of a resource. The list is never empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violations(pub Vec<Violation>);
 
@@ -165,7 +174,7 @@ impl fmt::Display for Violations {
 impl std::error::Error for Violations {}
 
 impl Cluster {
-    /// Validates a resource, and finds everything that is wrong at once.
+    /// Validates a resource. On failure, returns all errors and not just the first.
     ///
     /// The schema rejects most of these errors at admission, but a resource may have been admitted
     /// under an older schema.
@@ -186,7 +195,7 @@ impl Cluster {
         Some(Self::resolve(resource, defaults, &mut Vec::new()))
     }
 
-    /// Whether a write is to be answered only when a majority has it on disk.
+    /// Whether the ring acknowledges a write only when a majority has it on disk.
     pub fn is_durable(&self) -> bool {
         self.spec.is_durable()
     }
@@ -235,7 +244,8 @@ impl Cluster {
         }
         let status = resource.status.as_ref();
         let remotes = datacenters::remotes(spec, status, |i, why| {
-            // Keep replicating to the nodes that the last valid URL returned.
+            // The `describe` URL is invalid. Keep the remote datacenter's last known nodes, so that
+            // replication to them continues.
             remote_peers.extend(datacenters::last_known(
                 status,
                 &spec.remote_datacenters[i].name,
@@ -248,8 +258,9 @@ impl Cluster {
         });
         let served_since = status.and_then(|s| s.served_since.as_ref()).map(|t| t.0);
         if served_since.is_none() {
-            // For a new ring these errors are fatal: without its other datacenters, it would begin
-            // empty instead of copying them.
+            // In a ring that has never served, treat the otherwise ignored fields as errors. If a
+            // new ring ignored its other datacenters, it would start empty instead of copying their
+            // data.
             found.append(&mut left_out);
         }
         let backup = || status.iter().flat_map(|s| &s.backup);
@@ -345,12 +356,13 @@ impl Cluster {
         kubectl::annotate("dyn", &self.id.name, &self.id.namespace, key, value)
     }
 
-    /// How many same-token nodes the consistency levels need in this datacenter.
+    /// How many replicas of a token must be up in this datacenter, for both the read and the write
+    /// consistency level.
     pub fn required(&self) -> usize {
         self.required_of(self.racks.len())
     }
 
-    /// How many replicas reads and writes need when `racks` racks count.
+    /// Like `required`, if `racks` racks count for a quorum.
     pub(crate) fn required_of(&self, racks: usize) -> usize {
         let ReadWriteConsistency { read, write } = self.consistency;
         read.required(racks).max(write.required(racks))
@@ -369,12 +381,14 @@ impl Cluster {
         self.spec.racks.iter().find(|r| r.name == rack)
     }
 
-    /// Whether an administrator has exempted the current spec from the checks of a change.
+    /// Whether an administrator has switched off the safety checks of a rollout or rescale for the
+    /// current generation of the spec.
     pub(crate) fn skips_checks(&self) -> bool {
         self.unchecked_generation == Some(self.generation)
     }
 
-    /// The command that exempts the current spec from the checks of a change.
+    /// The `kubectl` command that switches off those safety checks for the current generation of
+    /// the spec.
     pub(crate) fn skip_checks_command(&self) -> String {
         self.annotate_command(ANNOTATION_SKIP_CHECKS, &self.generation.to_string())
     }
@@ -390,7 +404,7 @@ impl Cluster {
             .map(|it| it.name.as_str())
     }
 
-    /// The other datacenters, for a message.
+    /// A phrase that names the other datacenters, for use in a message.
     pub(crate) fn remote_list(&self) -> String {
         match self.remote_names().collect::<Vec<_>>().as_slice() {
             [] => "any datacenter that is linked later".to_owned(),
@@ -404,8 +418,9 @@ impl Cluster {
             .find(|name| DatacenterId::of(name) == id)
     }
 
-    /// Whether an administrator has accepted a loss of data. The annotation must contain the ring's
-    /// UID, so that a stored manifest cannot accept a loss for a recreated ring.
+    /// Whether an administrator has accepted a loss of data, by annotation. The annotation's value
+    /// must be the ring's UID. That way, an annotation left in a YAML file has no effect on a ring
+    /// that is created again from the file.
     pub(crate) fn accepts_loss(&self) -> bool {
         self.loss_accepted_for.as_ref() == Some(&self.id.uid)
     }
@@ -419,8 +434,8 @@ impl Cluster {
         [self.consistency.read, self.consistency.write] != [ConsistencyLevel::DcOne; 2]
     }
 
-    /// Whether an administrator has approved that this operator replaces the pods of an older
-    /// release.
+    /// Whether an administrator has approved, by annotation, that this operator upgrades the ring's
+    /// pods to its own image.
     pub(crate) fn approves_upgrade(&self) -> bool {
         self.approved_image.as_deref() == Some(self.defaults.sidecar_image.as_str())
     }
@@ -451,7 +466,7 @@ pub(crate) fn push(
     });
 }
 
-/// The racks in an annotation.
+/// Splits an annotation's value into rack names, at commas and spaces.
 pub(crate) fn rack_names(text: &str) -> Vec<String> {
     text.split([',', ' '])
         .filter(|it| !it.is_empty())

@@ -12,7 +12,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 pub enum Due {
     /// A backup is due now, for this scheduled time.
     Now(Timestamp),
-    /// Nothing before this time.
+    /// The next backup is due at this time.
     Later(Timestamp),
     /// The schedule is suspended, or no time ever matches.
     Never,
@@ -27,8 +27,9 @@ const FIELDS: [(&str, &str); 5] = [
     ("day of the week", "0 to 7, or SUN to SAT"),
 ];
 
-/// The next action of a schedule. `last` is its last handled time. One backup makes up for all missed
-/// times, unless the newest missed time is past the deadline. An error describes an invalid schedule.
+/// Decides when a schedule's next backup is due. `last` is the last scheduled time that the
+/// operator has handled. If several times were missed, one backup is due for all of them, unless
+/// the newest is older than the schedule's starting deadline. Fails if the schedule is invalid.
 pub fn due(schedule: &BackupSchedule, last: Timestamp, now: Timestamp) -> Result<Due, String> {
     let cron = read(cron_fields(&schedule.cron)).map_err(|why| {
         let BackupSchedule { name, cron, .. } = schedule;
@@ -52,7 +53,8 @@ pub fn due(schedule: &BackupSchedule, last: Timestamp, now: Timestamp) -> Result
     Ok(next.map_or(Due::Never, |at| Due::Later(at.timestamp())))
 }
 
-/// The next time and the error of a schedule, as a status shows them.
+/// Converts the result of `due` into two status fields: the next scheduled time, and the error
+/// message.
 pub(crate) fn for_status(due: Result<Due, String>) -> (Option<Time>, String) {
     match due {
         Ok(Due::Now(at) | Due::Later(at)) => (Some(Time(at)), String::new()),
@@ -200,7 +202,8 @@ mod tests {
             let last = at("2026-01-01T00:00:00Z");
             assert_eq!(due(&nightly, last, at(now)), Ok(Due::Now(at(want))));
         }
-        // Daylight saving time: an hour that the clock skips, and an hour that it repeats.
+        // Check both daylight saving changes: a time in the hour that the clock skips, and a time
+        // in the hour that it repeats.
         let skipped = schedule("30 2 * * *", "Europe/Berlin");
         let mut last = at("2026-03-28T00:00:00Z");
         let mut taken = 0;

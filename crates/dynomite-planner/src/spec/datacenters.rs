@@ -1,4 +1,5 @@
-//! The other datacenters that a spec names: their seeds and their `describe` URLs.
+//! Parses `spec.remoteDatacenters`. The nodes of another datacenter are given either as seeds (a
+//! list of addresses), or by a `describe` URL that returns them.
 
 use std::str::FromStr;
 
@@ -7,14 +8,15 @@ use dynomite_api::crd::{DynomiteClusterSpec, DynomiteClusterStatus};
 
 use super::cluster::{Violation, push};
 
-/// The required end of a `describe` URL's path, so that the URL cannot request anything else.
+/// The path of a `describe` URL must end in this, so that a spec cannot make the operator request
+/// arbitrary URLs.
 const PATH_END: &str = "/admin/cluster_describe";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Remote {
     pub name: String,
     pub url: DescribeUrl,
-    /// Its last known nodes, from the status.
+    /// The datacenter's last known nodes, from the status.
     pub last: Vec<Peer>,
 }
 
@@ -22,10 +24,10 @@ pub struct Remote {
 /// `/admin/cluster_describe`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribeUrl {
-    /// A name, or an address without brackets.
+    /// A DNS name, or an IP address without brackets.
     pub host: String,
     pub port: u16,
-    /// The path, from its `/`.
+    /// The path, including its leading `/`.
     pub path: String,
 }
 
@@ -84,8 +86,8 @@ pub(crate) fn host_and_port(
     ))
 }
 
-/// The datacenters of a spec that have a `describe` URL. Calls `wrong` with the index and the error
-/// of each invalid URL.
+/// The remote datacenters that have a `describe` URL, at which they list their nodes. For each
+/// invalid URL, calls `wrong` with the datacenter's index and the error.
 pub(crate) fn remotes(
     spec: &DynomiteClusterSpec,
     status: Option<&DynomiteClusterStatus>,
@@ -130,13 +132,14 @@ pub(crate) fn is_plain(b: u8) -> bool {
     b.is_ascii_alphanumeric() || b"._-".contains(&b)
 }
 
-/// A name as in DNS, or an IPv4 address.
+/// Whether a text looks like a DNS name or an IPv4 address.
 pub(crate) fn is_host(text: &str) -> bool {
     !text.is_empty() && text.len() <= 253 && text.bytes().all(|b| is_plain(b) && b != b'_')
 }
 
-/// The nodes in the seeds. A malformed seed is added to `left_out`, so it stops only a ring that
-/// has never served.
+/// Parses the seeds (node addresses) of all remote datacenters. A malformed seed is reported in
+/// `left_out`, the list of ignored fields. Entries in that list are fatal only for a ring that has
+/// never served.
 pub(crate) fn seeds(
     spec: &DynomiteClusterSpec,
     found: &mut Vec<Violation>,
@@ -166,7 +169,8 @@ pub(crate) fn seeds(
                 None => push(
                     left_out,
                     format!("spec.remoteDatacenters[{i}].seeds[{j}]"),
-                    // Do not quote the seed, because its host may contain credentials.
+                    // Do not quote the seed in the message, because its host may contain
+                    // credentials.
                     format!(
                         "is not host:port:rack:{}:token with a plain host, and a port and a token in range",
                         remote.name

@@ -1,4 +1,5 @@
-//! The desired state: the validated resource, its settings, and the names of its objects.
+//! Describes the desired state of a ring: the validated resource, its settings, and the names of
+//! its Kubernetes objects.
 //!
 //! Begin with [`Cluster`]. Nothing here depends on the observed state.
 

@@ -1,4 +1,5 @@
-//! The kinds and names of a ring's objects and hosts. Existing rings depend on them.
+//! Derives the names of a ring's Kubernetes objects and hosts. These names must not change, because
+//! existing rings depend on them.
 
 use jiff::Timestamp;
 
@@ -12,12 +13,14 @@ impl Cluster {
         self.id.name.clone()
     }
 
-    /// The name of the disruption budget of the token with this ordinal.
+    /// The name of the PodDisruptionBudget for the pods with this ordinal, which are the replicas
+    /// of one token.
     pub(crate) fn budget_name(&self, ordinal: usize) -> String {
         format!("{}-token-{ordinal}", self.id.name)
     }
 
-    /// The name of the pod that checks images, by the digest of its spec.
+    /// The name of the temporary pod that checks images before a rollout. `digest` is the digest of
+    /// that pod's spec.
     pub(crate) fn image_check_pod(&self, digest: &str) -> String {
         format!("{}-image-check-{digest:.8}", self.id.name)
     }
@@ -36,7 +39,8 @@ impl Cluster {
         format!("{set}-{ordinal}")
     }
 
-    /// The name under which a node's next pod is tried in a dry run.
+    /// The pod name to use when a node's replacement pod is submitted to the API server as a dry
+    /// run.
     pub(crate) fn trial_pod(node: &str) -> String {
         format!("{node}-trial")
     }
@@ -45,32 +49,36 @@ impl Cluster {
         Self::claim_of_template(CLAIM, node)
     }
 
-    /// The name that a `StatefulSet` gives to a node's claim from this template.
+    /// The name that a `StatefulSet` gives to a node's PersistentVolumeClaim from this claim
+    /// template.
     pub(crate) fn claim_of_template(template: &str, node: &str) -> String {
         format!("{template}-{node}")
     }
 
-    /// The headless Service of the peers.
+    /// The name of the headless Service through which the nodes find each other.
     pub fn nodes_service(&self) -> String {
         format!("{}-nodes", self.id.name)
     }
 
-    /// The Service for other datacenters.
+    /// The name of the Service to which other datacenters connect.
     pub(crate) fn gateway_service(&self) -> String {
         format!("{}-gateway", self.id.name)
     }
 
-    /// The Secret that other datacenters copy.
+    /// The name of the Secret that other datacenters need a copy of, in order to connect to this
+    /// ring.
     pub(crate) fn link_secret(&self) -> String {
         format!("{}-link", self.id.name)
     }
 
-    /// The Secret with the last valid link to each other datacenter.
+    /// The name of the Secret in which the operator keeps the last valid connection details of each
+    /// other datacenter.
     pub(crate) fn link_record(&self) -> String {
         format!("{}-link-record", self.id.name)
     }
 
-    /// The `ConfigMap` that records the tokens. It outlives the cluster.
+    /// The name of the `ConfigMap` that records the nodes' tokens. It is kept when the
+    /// DynomiteCluster is deleted.
     pub fn token_record(&self) -> String {
         format!("{}-tokens", self.id.name)
     }
@@ -94,7 +102,7 @@ impl Cluster {
         format!("{}-certificates", self.id.name)
     }
 
-    /// The Secret with which applications connect.
+    /// The name of the Secret with the connection details for applications.
     pub(crate) fn app_secret(&self) -> String {
         format!("{}-app", self.id.name)
     }
@@ -103,7 +111,7 @@ impl Cluster {
         format!("{}-access-record", self.id.name)
     }
 
-    /// The Secret of a generated password.
+    /// The name of the Secret with the password that the operator generates.
     pub(crate) fn password_secret(&self) -> String {
         format!("{}-password", self.id.name)
     }
@@ -135,8 +143,8 @@ impl Cluster {
         format!("{}-scratch", self.id.name)
     }
 
-    /// The name of the backup that a point-in-time restore derives from the archive, by the digest
-    /// of the restore's UID.
+    /// The name of the backup that a point-in-time restore builds by replaying the archived write
+    /// log. `digest` is the digest of the restore's UID.
     pub(crate) fn derived_backup(&self, digest: &str) -> String {
         format!("{}.replay-{digest:.12}", self.id.name)
     }
@@ -152,14 +160,16 @@ impl Cluster {
         format!("{}.{schedule}-{}", self.id.name, at.strftime("%Y%m%d-%H%M"))
     }
 
-    /// The restore for `spec.bootstrap`, if the ring has that field.
+    /// The name of the `DynomiteRestore` that loads a new ring's first data; `None` unless
+    /// `spec.bootstrap` asks for a restore.
     pub(crate) fn bootstrap_restore(&self) -> Option<String> {
         let name = || format!("{}-bootstrap", self.id.name);
         self.begins_with_backup().then(name)
     }
 
-    /// The name prefix of the restores that one value of the restore annotation creates. A number
-    /// is appended. Names of clusters have no `.`, so the names for two clusters never collide.
+    /// The name prefix of the `DynomiteRestore`s that the operator creates for one value of the
+    /// restore annotation. The caller appends a number. Names of clusters have no `.`, so the names
+    /// for two clusters never collide.
     pub(crate) fn annotation_restore_stem(&self, value: &str) -> String {
         format!("{}.{value}", self.id.name)
     }
@@ -177,8 +187,8 @@ impl Cluster {
         format!("{node}.{}", self.nodes_domain())
     }
 
-    /// The names of this cluster's objects, except pods and claims. Objects with these names must
-    /// be observed, even if they have another owner.
+    /// The names of this cluster's objects, except pods and volume claims. The operator must read
+    /// objects with these names even if they have another owner, in order to detect name conflicts.
     pub fn object_names(&self) -> Vec<String> {
         let mut names = vec![
             self.client_service(),
@@ -191,7 +201,7 @@ impl Cluster {
     }
 }
 
-/// The kinds of objects that are applied or deleted.
+/// The kinds of Kubernetes objects that the operator applies or deletes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ObjectKind {
     StatefulSet,

@@ -1,7 +1,8 @@
-//! What `spec.pod` adds to the pods, without the entries that are invalid or clash with the
-//! operator's own.
+//! Adds the user's containers, volumes, variables and security contexts from `spec.pod` to the
+//! ring's pods. Entries that are invalid, or clash with the operator's own, are left out.
 //!
-//! The dry run of the next pod finds all other mistakes.
+//! Other mistakes are found later, when the operator submits a new pod to the API server as a dry
+//! run.
 
 use std::path::Path;
 
@@ -95,12 +96,14 @@ impl PodExtension {
         }
     }
 
-    /// Whether an entry was left out, so that pods would lack something that the spec wants.
+    /// Whether an entry of `spec.pod` was left out as invalid, so that pods would not have
+    /// everything that the spec asks for.
     pub(crate) fn lacks_entries(&self) -> bool {
         self.lacks_entries
     }
 
-    /// Changes the security contexts of a pod that has only our containers.
+    /// Merges the spec's security contexts into a pod. The pod must have only the operator's
+    /// containers so far.
     pub(crate) fn secure(&self, pod: &mut PodSpec) {
         pod.security_context.merge_from(self.pod_security.clone());
         for container in containers(pod) {
@@ -110,8 +113,8 @@ impl PodExtension {
         }
     }
 
-    /// Like [`Self::secure`], and also adds the spec's environment variables and mounts to our
-    /// containers, which may need them to reach a bucket.
+    /// Like [`Self::secure`], and also adds the spec's environment variables and mounts to the
+    /// operator's containers, which may need them to reach a backup bucket.
     pub(crate) fn equip(&self, pod: &mut PodSpec) {
         self.secure(pod);
         for container in containers(pod) {
@@ -124,7 +127,7 @@ impl PodExtension {
         );
     }
 
-    /// Adds everything to the pod of a node.
+    /// Adds everything from `spec.pod` to the pod of a node, including the user's own containers.
     pub(crate) fn extend(&self, pod: &mut PodSpec) {
         self.equip(pod);
         append(
@@ -132,8 +135,8 @@ impl PodExtension {
             self.volumes.iter().filter(|it| !self.mounts(it)),
         );
         pod.containers.extend_from_slice(&self.containers);
-        // Added init containers go first, because the sidecar may need a proxy or a file that they
-        // provide.
+        // Put the user's init containers first, because the sidecar may need a proxy or a file that
+        // they provide.
         let init = pod.init_containers.get_or_insert_default();
         init.splice(..0, self.init_containers.iter().cloned());
     }
@@ -172,7 +175,7 @@ fn read<T: DeserializeOwned>(
 ) -> Option<T> {
     let mut unknown = None;
     let typed = serde_ignored::deserialize(&part?.0, |path| {
-        // `serde_ignored` puts a `?` into the path for each `Option`.
+        // Remove the `?` that `serde_ignored` puts into the field's path for each `Option`.
         unknown.get_or_insert(path.to_string().replace(".?", ""));
     });
     let message = match (typed, unknown) {
@@ -189,8 +192,8 @@ fn read<T: DeserializeOwned>(
     None
 }
 
-/// Rejects `runAsUser: 0` together with `runAsNonRoot`. The dry run would accept that, and only the
-/// kubelet would refuse it.
+/// Rejects `runAsUser: 0` together with `runAsNonRoot`. The API server would accept such a pod even
+/// in a dry run, and only the kubelet would refuse it.
 fn root(user: Option<i64>, is_allowed: bool) -> Option<String> {
     (user == Some(0) && !is_allowed).then(|| {
         "has runAsUser 0, which is root: choose another user, or add runAsNonRoot: false".to_owned()

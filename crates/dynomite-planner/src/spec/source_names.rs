@@ -1,4 +1,5 @@
-//! The names of the objects for access control, such as the Secrets with passwords.
+//! Lists the Kubernetes objects that a ring needs for access control, such as the Secrets with
+//! passwords.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +16,8 @@ pub enum SourceKind {
     Certificate,
 }
 
-/// An object in the cluster's namespace.
+/// The kind and name of an object in the ring's namespace that the operator reads for access
+/// control.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SourceName {
     pub kind: SourceKind,
@@ -48,7 +50,8 @@ impl Cluster {
         self.spec.home.is_some() || self.spec.gateway.is_some()
     }
 
-    /// The linked datacenters, each with the copy of its link Secret.
+    /// The names of the linked datacenters, each with the local Secret that holds the details for
+    /// connecting to it.
     pub(crate) fn link_sources(&self) -> impl Iterator<Item = (&str, SourceName)> {
         let remotes = self.spec.remote_datacenters.iter();
         remotes.filter_map(|it| {
@@ -103,8 +106,8 @@ impl Cluster {
         SourceName::new(SourceKind::NetworkPolicy, self.policy_name())
     }
 
-    /// The `NetworkPolicy` of the scratch pod. `None` for a ring that cannot need it, which saves
-    /// the operator a request.
+    /// The `NetworkPolicy` of the temporary pod that verifies backups. `None` for a ring that
+    /// cannot need the policy, which saves the operator an API request.
     pub(crate) fn scratch_policy_source(&self) -> Option<SourceName> {
         (self.spec.backup.is_some() || self.spec.network_policy.is_some())
             .then(|| SourceName::new(SourceKind::NetworkPolicy, self.scratch_pod()))
@@ -114,8 +117,9 @@ impl Cluster {
         SourceName::new(SourceKind::Certificate, self.issued_secret())
     }
 
-    /// The objects that the operator must read for access control. The network policy and the
-    /// access record are always included, because an earlier spec may have created them.
+    /// The objects that the operator must read for access control. Two are always included, because
+    /// an earlier spec may have created them: the `NetworkPolicy`, and the Secret in which the
+    /// operator keeps the last valid credentials.
     pub fn access_sources(&self) -> BTreeSet<SourceName> {
         let mut names = BTreeSet::from([
             SourceName::secret(self.app_secret()),
@@ -133,8 +137,8 @@ impl Cluster {
         names
     }
 
-    /// The objects with passwords, users, tokens and certificates. The access record keeps their
-    /// last valid content.
+    /// The objects that hold passwords, ACL users, bearer tokens and certificates. The operator
+    /// keeps their last valid content in a Secret of its own, the access record.
     pub fn credential_sources(&self) -> BTreeSet<SourceName> {
         let mut names: BTreeSet<_> = self.user_sources().map(|(name, _)| name).collect();
         names.extend(self.password_source());

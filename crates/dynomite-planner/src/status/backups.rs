@@ -1,4 +1,5 @@
-//! Joins the state of the backups with the state of the archive.
+//! Builds `status.backup` and the conditions about the archived write log, which point-in-time
+//! restores use.
 
 use dynomite_api::crd::ClusterBackupStatus;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;

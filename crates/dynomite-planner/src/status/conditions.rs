@@ -58,8 +58,9 @@ fn unknown(reason: &str, message: impl Into<String>) -> ConditionValue {
     ConditionValue::new(None, reason, message)
 }
 
-/// The condition `FailoverSafe`. It is present while a ring has enough racks for a quorum, but
-/// writes at `DC_ONE`. The chart's `files/warnings.yaml` has the same rule.
+/// The condition `FailoverSafe`, which warns that a failover can lose writes. It is present while a
+/// ring has enough racks for a quorum, but writes at `DC_ONE`. The Helm chart's
+/// `files/warnings.yaml` has the same rule.
 pub(super) fn risk_of_failover(cluster: &Cluster) -> Option<ConditionValue> {
     let is_at_risk = cluster.spec.consistency.write == ConsistencyLevel::DcOne
         && cluster.spec.racks.len() >= 3
@@ -79,7 +80,8 @@ impl StatusInput<'_> {
     pub(super) fn conditions(&self) -> impl Iterator<Item = (ConditionType, ConditionValue)> {
         let (cluster, observed, ring) = (self.cluster, self.observed, self.ring);
         let value = |(status, reason, message)| ConditionValue::new(status, reason, message);
-        // `ReplicasLevel` stays unchanged while a replica is only briefly unreachable or lagging.
+        // Leave the condition `ReplicasLevel` ("replicas are in sync") unchanged while a replica is
+        // only briefly unreachable or lagging, so that it does not flap.
         let mut cut_off = ring.sync.all_cut_off().peekable();
         let only_lags = cut_off.peek().is_some()
             && ring.sync.all_behind().next().is_none()
@@ -142,7 +144,8 @@ impl StatusInput<'_> {
         let only_unheard = !down.is_empty() && down.iter().all(unheard);
         let status = (!only_unheard).then_some(false);
         let (reason, message) = self.explanation().unwrap_or_else(|| {
-            // All nodes may be ready while a token has no leader yet.
+            // If no node is down, use the message of the condition `Available`. All nodes may be
+            // ready while a token has no leader yet.
             let message = down.first().map_or_else(
                 || self.availability().message,
                 |node| format!("node {}: {}", node.name, self.calm.lacks(node)),
@@ -245,8 +248,9 @@ impl StatusInput<'_> {
         yes(reason::LEVEL, message)
     }
 
-    /// The condition `RemotesKnown`. `None` until every datacenter has been queried, so that a
-    /// restarted operator keeps the previous condition.
+    /// The condition `RemotesKnown`, which says whether the nodes of the other datacenters are
+    /// known and reachable. `None` until every datacenter has been queried, so that a restarted
+    /// operator keeps the previous condition.
     fn remotes_known(&self) -> Option<ConditionValue> {
         let unreached = remotes::unreached(self.cluster, self.observed, self.ring);
         if let Some(notice) = unreached.or_else(|| home::notices::unheard(self.cluster, self.ring))

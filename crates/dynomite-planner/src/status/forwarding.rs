@@ -1,7 +1,9 @@
-//! The writes that other datacenters have missed, in a ring without a home.
+//! Counts the writes that this ring could not forward to other datacenters, in a ring without a
+//! home.
 //!
-//! An engine counts only since its start. The status keeps the sum together with each engine's last
-//! count, so a restart of an engine or of the operator neither loses a count nor adds it twice.
+//! An engine counts only since its start. So the status stores the total together with each
+//! engine's last count. That way a restart of an engine or of the operator neither loses a count
+//! nor adds it twice.
 
 use std::collections::BTreeMap;
 
@@ -54,21 +56,22 @@ fn add(sum: &mut MissedWritesStatus, count: EngineCountStatus) {
     }
 }
 
-/// The condition `WritesForwarded`. `None` if no missed write needs reporting, and the ring either
-/// has no remote datacenter or has an engine that does not count missed writes.
+/// The condition `WritesForwarded`, which is false while other datacenters have missed writes that
+/// no administrator has accepted. Otherwise it is true, or `None` if the ring has no remote
+/// datacenter or an engine does not count missed writes.
 pub(super) fn condition(
     cluster: &Cluster,
     ring: &Ring<'_>,
     sums: &[MissedWritesStatus],
 ) -> Option<ConditionValue> {
-    // With a home, the following datacenter copies the home, so earlier missed writes do not
-    // matter.
+    // Report nothing once the ring has a home. The other datacenters then copy the home's data, so
+    // the writes that they missed earlier do not matter.
     if ring.home.desired().is_some() {
         return None;
     }
     let total = sums.iter().map(|it| it.writes).fold(0, u64::saturating_add);
-    // The annotation must match exactly. A higher number is a mistake, and must not hide later
-    // losses.
+    // The number of missed writes that the administrator has accepted must equal the total. A
+    // higher number is a mistake, and must not hide later losses.
     if total > 0 && cluster.accepted_missed_writes != Some(total) {
         let each = |it: &MissedWritesStatus| {
             format!("datacenter {} may lack {} writes", it.datacenter, it.writes)
@@ -104,8 +107,9 @@ mod tests {
             spec.remote_datacenters = serde_json::from_value(remotes).expect("remotes");
         });
         world.settle();
-        // Each row: the incarnation and count that both engines report, the annotation, the
-        // expected sum and the expected condition.
+        // Each row has: the run ID ("incarnation") and the count of missed writes that both engines
+        // report, the value of the accepting annotation, the expected total, and the expected
+        // condition.
         for (report, accepted, sum, expected) in [
             (None, "", 0, None),
             (Some(("a", 0)), "", 0, Some("True")),

@@ -1,8 +1,10 @@
-//! Grace periods that keep short disturbances out of the status: a briefly unreachable node, a
-//! starting pod, a new wait.
+//! Keeps short disturbances out of the status for a grace period. Examples are a briefly
+//! unreachable node, a starting pod, or something that the operator has only just begun to wait for
+//! (a `Wait`).
 //!
-//! Each pass records since when a node has been unreachable and since when a wait has lasted. A
-//! restarted operator starts these periods again. They affect only the status, never a decision.
+//! Each reconcile records since when each node has been unreachable, and when each `Wait` began. A
+//! restarted operator starts the grace periods again. They affect only the status, never a
+//! decision.
 
 use std::collections::BTreeMap;
 
@@ -23,14 +25,15 @@ const UNREACHABLE_GRACE_PERIOD: SignedDuration = SignedDuration::from_mins(2);
 const STARTUP_GRACE_PERIOD: SignedDuration = SignedDuration::from_mins(1);
 /// How long scheduling a pod and provisioning its volume may take.
 const SCHEDULING_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(10);
-/// How long a wait must last before its message suggests a command. The command may lose data that
-/// waiting would bring back.
+/// How long the operator waits for a problem to resolve itself before the status suggests a command
+/// to fix it. The command may lose data that waiting would bring back.
 const RISKY_ADVICE_DELAY: SignedDuration = SignedDuration::from_secs(15);
-/// How long a follower may be out of sync. During a leader change, the replicas briefly name
-/// different leaders.
+/// How long a follower may be out of sync before the status shows it. During a leader change, the
+/// replicas briefly report different leaders.
 const LEADER_CHANGE_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(2);
 
-/// The disturbances of a ring that are still within their grace period.
+/// The disturbances of a ring that are still within their grace period, and that the status
+/// therefore hides or tones down.
 pub(super) struct Calm<'a> {
     grace_periods: Option<&'a GracePeriods>,
     now: Timestamp,
@@ -131,8 +134,9 @@ impl<'a> Calm<'a> {
                 node: node.clone(),
                 message: "its pod waits to be scheduled on a Kubernetes node".to_owned(),
             }),
-            // One missed report is not enough: a pod that has been copying or loading for a long
-            // time is also not ready, and may miss a single report.
+            // Hide an unresponsive node at first, because one missed report does not show that it
+            // hangs. A pod that has been copying or loading data for a long time is also not ready,
+            // and may miss a single report.
             Wait::Silent { .. } if is_new => None,
             Wait::NoProvenReplica(lost) if is_new => Some(passing(
                 wait,
@@ -156,7 +160,8 @@ fn is_of(status: &NodeStatus, pod_uid: &str) -> bool {
     status.pod_uid.as_deref() == Some(pod_uid)
 }
 
-/// The wait of a node that something outside the ring keeps from running.
+/// Builds the `Wait` for a node whose pod cannot run for an external reason, such as being
+/// unschedulable.
 fn blocked(node: &Node<'_>) -> Wait {
     let blocker = node.external_cause();
     Wait::Blocked {
@@ -167,20 +172,22 @@ fn blocked(node: &Node<'_>) -> Wait {
     }
 }
 
-/// A wait that usually resolves itself, with a message that omits the command that would lose data.
+/// Turns a `Wait` that usually resolves itself into a plain notice with `message`. The new message
+/// omits the suggested command, which would lose data.
 fn passing(wait: &Wait, message: String) -> Wait {
     Notice::waits(wait.reason(), message).into()
 }
 
-/// When each current wait began, and since when each node has been unreachable.
+/// The running grace periods. Records when the operator began to wait for each thing, and since
+/// when each node has been unreachable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GracePeriods {
     since: BTreeMap<String, (Timestamp, SignedDuration)>,
 }
 
 impl GracePeriods {
-    /// Records the unreachable nodes and the waits of a pass, and forgets the entries that have
-    /// ended.
+    /// Starts a grace period for each unreachable node and each `Wait` that is new in this
+    /// reconcile. Forgets the problems that have ended.
     pub fn note(&mut self, observed: &Observed, plan: &Plan, now: Timestamp) {
         let unheard = observed.reports.iter().filter_map(|(name, report)| {
             let silent = matches!(report, Seen::Unknown(_));
@@ -218,7 +225,8 @@ impl GracePeriods {
         self.is_within(&out_of_step(node), LEADER_CHANGE_GRACE_PERIOD, now)
     }
 
-    /// Whether a wait is still within its grace period.
+    /// Whether the operator has begun to wait for this so recently that the grace period still
+    /// runs.
     pub(crate) fn is_new(&self, wait: &Wait, now: Timestamp) -> bool {
         key(wait).is_some_and(|(key, limit)| self.is_within(&key, limit, now))
     }
@@ -237,7 +245,8 @@ fn out_of_step(node: &str) -> String {
     format!("out of step {node}")
 }
 
-/// The key and the grace period of a wait; `None` for a wait that is reported at once.
+/// The map key and the length of the grace period for a `Wait`; `None` if the status reports it at
+/// once.
 fn key(wait: &Wait) -> Option<(String, SignedDuration)> {
     let reason = wait.reason();
     match wait {
@@ -250,8 +259,8 @@ fn key(wait: &Wait) -> Option<(String, SignedDuration)> {
         Wait::Notice(_) if reason == reason::NODE_CUT_OFF => {
             Some((out_of_step(wait.wrong_with()?), LEADER_CHANGE_GRACE_PERIOD))
         }
-        // Other blockers get no grace period, because they need a change of the spec or of the
-        // Kubernetes cluster.
+        // Give a grace period only to scheduling and volume binding. Anything else that blocks a
+        // pod needs a change of the spec or of the Kubernetes cluster, so report it at once.
         Wait::Blocked { node, .. }
             if matches!(reason, reason::UNSCHEDULABLE | reason::VOLUME_NOT_BOUND) =>
         {

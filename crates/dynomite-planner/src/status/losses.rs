@@ -1,5 +1,5 @@
-//! The record of lost writes. Engines and steps report each loss with an ID, so it is counted once,
-//! even if an engine or the operator restarts.
+//! Builds `status.lostWrites`. The engines and the planner report each loss of writes with an ID.
+//! So a loss is counted once, even if an engine or the operator restarts.
 
 use dynomite_api::crd::{LossStatus, LostWritesStatus};
 use jiff::Timestamp;
@@ -13,8 +13,9 @@ impl StatusInput<'_> {
     pub(super) fn lost_writes(&self) -> Option<LostWritesStatus> {
         let previous = self.previous.and_then(|it| it.lost_writes.as_ref());
         let mut record = previous.cloned().unwrap_or_default();
-        // Engines keep reporting old losses that were already dropped from the full list. Do not
-        // count those again.
+        // If the list is full, ignore unlisted losses that are no newer than its oldest entry.
+        // Engines keep reporting losses that were already dropped from the list, and those must not
+        // be counted again.
         let oldest = record.last.first().filter(|_| record.last.len() >= KEPT);
         let forgotten = oldest.map(|it| it.at.clone());
         let of_engines = self.ring.all().flat_map(|node| {
@@ -25,7 +26,7 @@ impl StatusInput<'_> {
             })
         });
         for mut loss in of_engines.chain(self.plan.losses.iter().cloned()) {
-            // The API server keeps whole seconds.
+            // Round down to whole seconds, because the API server stores no fractions.
             loss.at.0 = Timestamp::from_second(loss.at.0.as_second()).unwrap_or(loss.at.0);
             let known = record.last.iter().position(|it| it.id == loss.id);
             let counted = known.map(|at| record.last[at].writes);

@@ -34,7 +34,7 @@ use conditions::ConditionValue;
 use grace::{Calm, GracePeriods};
 use nodes::keep_remedies;
 
-/// Builds the status after a pass.
+/// Builds the status at the end of a reconcile.
 ///
 /// The function is pure and stable. Given the same facts and its own result as `previous`, it
 /// returns an equal status, whatever `now` is. So an idle ring causes no status writes.
@@ -155,7 +155,8 @@ fn scale_selector(cluster: &Cluster) -> Option<String> {
     Some(terms.collect::<Vec<_>>().join(","))
 }
 
-/// The status of an invalid resource. The ring is left alone, and the rest of the status stays.
+/// The status of a resource that fails validation. The operator does not touch such a ring, so most
+/// of the previous status is kept.
 pub fn invalid_status(
     resource: &DynomiteCluster,
     violations: &Violations,
@@ -196,7 +197,8 @@ struct StatusInput<'a> {
     pub(crate) observed: &'a Observed,
     pub(crate) ring: &'a Ring<'a>,
     pub(crate) plan: &'a Plan,
-    /// The plan's waits, after [`Calm`] has applied the grace periods.
+    /// What the plan is waiting for, after [`Calm`] has hidden or toned down the entries that are
+    /// within their grace period.
     waits: Vec<Waiting>,
     calm: Calm<'a>,
     previous: Option<&'a DynomiteClusterStatus>,
@@ -205,8 +207,9 @@ struct StatusInput<'a> {
 }
 
 impl StatusInput<'_> {
-    /// Drops the notices about short lags, and adds the wait for a majority. No step reports that
-    /// wait, because it must also show while the steps are paused or stopped.
+    /// Adjusts the list of what the operator waits for. Drops the notices about briefly lagging
+    /// replicas, and adds a notice if a token has no majority. No planner step reports a missing
+    /// majority, because it must also show while the steps are paused or stopped.
     fn adjust_waits(&mut self) {
         let mut waits = std::mem::take(&mut self.waits);
         waits.retain(|it| !self.is_about_short_lag(&it.wait));
@@ -219,9 +222,9 @@ impl StatusInput<'_> {
         self.waits = waits;
     }
 
-    /// Adds a notice if replicas share a machine or a zone. This is done here, because only the
-    /// status has the nodes' zones. A shared zone is reported only if the racks name zones, because
-    /// the Kubernetes cluster may have just one.
+    /// Adds a notice if replicas of one token share a Kubernetes node or a zone. This is done here,
+    /// because only the status has the nodes' zones. A shared zone is reported only if the spec
+    /// assigns zones to racks, because the Kubernetes cluster may have just one zone.
     fn tell_of_shared_place(&mut self, racks: &[RackStatus]) {
         let names_zones = self.cluster.racks.iter().any(|it| it.zone.is_some());
         if let Some(shared) = SharedPlace::find(racks).filter(|it| it.is_machine || names_zones) {
@@ -249,15 +252,16 @@ impl StatusInput<'_> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
     pub failures: Vec<Failure>,
-    /// The grace periods for unreachable nodes and waits. Without them, everything is reported at
-    /// once.
+    /// The grace periods during which the status hides short problems, such as an unreachable node.
+    /// With `None`, everything is reported at once.
     pub grace_periods: Option<GracePeriods>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     pub step: StepName,
-    /// Its [`Action::target`](crate::Action::target).
+    /// The object or node at which the action failed: see
+    /// [`Action::target`](crate::Action::target).
     pub target: String,
     /// The reason in `CamelCase`, such as `Forbidden` or `QuotaExceeded`.
     pub reason: String,

@@ -1,4 +1,5 @@
-//! The status of each rack and node: its phase, its findings and the progress of its copy.
+//! Builds the status of each rack and node: the node's phase, its current problems ("findings") and
+//! the progress of its warm-up.
 
 use std::collections::BTreeMap;
 
@@ -21,9 +22,9 @@ use crate::ring::rejection::HAS_REJECTED;
 use crate::ring::{Node, Ring, without_hasty_advice};
 use crate::spec::{DeclaredRack, settings};
 
-/// How many findings a node has in its status at most.
+/// The maximum number of problems ("findings") that the status lists for one node.
 const FINDINGS_LIMIT: usize = 16;
-/// Findings about a copy that the node retries, usually with success.
+/// The reasons of transient warm-up problems. The node retries after them, usually with success.
 const PASSING: [&str; 5] = [
     reason::COPY_PENDING,
     "CutNotCovered",
@@ -31,7 +32,7 @@ const PASSING: [&str; 5] = [
     "StreamBroken",
     "WarmUpFails",
 ];
-/// How long such a finding must last before it is reported.
+/// How long one of the problems in `PASSING` must last before the status shows it.
 const TRANSIENT_FINDING_GRACE_PERIOD: SignedDuration = SignedDuration::from_mins(1);
 
 impl StatusInput<'_> {
@@ -107,7 +108,8 @@ impl StatusInput<'_> {
         addresses
     }
 
-    /// The problems of a node, from the waits and from its report. Each reason appears once.
+    /// The problems of a node, both those that the operator is waiting on and those that the node
+    /// reports. Each reason appears once.
     pub(super) fn findings(&self, node: &Node<'_>) -> Vec<FindingStatus> {
         let mut found: BTreeMap<String, FindingStatus> = BTreeMap::new();
         let mut add = |reason: &str, message: String, since| {
@@ -159,7 +161,8 @@ fn remedy(remedy: &Remedy) -> RemedyStatus {
     }
 }
 
-/// The containers that were OOM-killed as a whole. Only the kubelet can report this.
+/// Status entries for the pod's containers that were OOM-killed as a whole. They come from the
+/// pod's status, because only the kubelet can report such a kill.
 fn memory_kills(pod: &Pod) -> impl Iterator<Item = RemedyStatus> {
     let lists = pod
         .status
@@ -207,14 +210,15 @@ pub(super) fn percent(copy: &WarmUpProgress) -> Option<u32> {
     }
 }
 
-/// Whether a finding is of a transient kind and too recent to be reported.
+/// Whether a node's problem is of a transient kind, and too recent to be shown in the status.
 pub(super) fn passes(finding: &Finding, now: Timestamp) -> bool {
     let age = now.duration_since(finding.since);
     PASSING.contains(&shown_reason(finding)) && age < TRANSIENT_FINDING_GRACE_PERIOD
 }
 
-/// The reason to show for a finding. Sidecars of all releases report every copy instruction as
-/// `WritesMissed`, so the message decides the real reason.
+/// The reason to show for a problem that a node reports. Whenever the operator orders a full
+/// resync, sidecars of all releases report `WritesMissed`. So the real reason is derived from the
+/// message.
 fn shown_reason(finding: &Finding) -> &str {
     if finding.reason == FINDING_WRITES_MISSED && is_planned_copy(&finding.message) {
         reason::COPY_PENDING

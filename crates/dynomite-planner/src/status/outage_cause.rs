@@ -1,4 +1,5 @@
-//! Why a token is not served, when the outage ends, and what an administrator can do.
+//! Explains in the status why a token is not served, when the outage ends, and what an
+//! administrator can do.
 
 use dynomite_api::Token;
 use dynomite_api::crd::Afterwards;
@@ -9,12 +10,14 @@ use crate::reason;
 use crate::ring::{Node, home};
 use crate::wait::Notice;
 
-/// By how much a new estimate of a wait's end must differ to replace the old one. Estimates jitter,
-/// because reports vary in age.
+/// The status shows when the engines will stop waiting for a missing replica. A new estimate of
+/// that time replaces the old one only if they differ by more than this. Estimates jitter, because
+/// the nodes' reports vary in age.
 const END_ESTIMATE_MARGIN: SignedDuration = SignedDuration::from_secs(5);
 
 impl<'a> StatusInput<'a> {
-    /// The cause for a token that is known not to be served.
+    /// Explains why a token is not served. Call it only for a token that is known to be
+    /// unavailable.
     pub(super) fn outage_cause(&self, token: Token) -> Notice {
         if self.awaits_admission(token) {
             return self.admission_notice(token);
@@ -36,7 +39,8 @@ impl<'a> StatusInput<'a> {
             }
             return Notice::waits(reason::TOO_FEW_REPLICAS, message);
         }
-        // During a switchover, the old home gives up its majority on purpose.
+        // Report a planned switchover to another home as the cause, because the old home then gives
+        // up its majority on purpose.
         if let Some(notice) = home::notices::switchover(self.cluster, self.ring) {
             return notice;
         }
@@ -47,14 +51,15 @@ impl<'a> StatusInput<'a> {
         Notice::waits(reason::NO_MAJORITY, message)
     }
 
-    /// The cause of an outage that the nodes' own waits do not explain.
+    /// A notice for a token that has enough running replicas with data, but no majority. No single
+    /// node's problem explains such an outage.
     pub(super) fn wait_for_majority(&self) -> Option<Notice> {
         let mut tokens = self.owning_tokens();
         let token = tokens.find(|token| self.lacks_only_majority(*token))?;
         Some(self.outage_cause(token))
     }
 
-    /// How many replicas serve, and why the other replicas do not.
+    /// A message that says how many replicas of a token serve, and why the other replicas do not.
     pub(super) fn shortage(&self, token: Token) -> String {
         let counted = self.headroom(token);
         let count = format!(
@@ -93,7 +98,8 @@ impl<'a> StatusInput<'a> {
             .filter(|node| self.ring.counts(node))
     }
 
-    /// The running replicas that take part in one order and do not need a copy.
+    /// The token's running replicas that use leader-based replication, and do not need a full
+    /// resync.
     fn with_data(&self, token: Token) -> impl Iterator<Item = &'a Node<'a>> {
         let has_data = |node: &Node<'_>| node.order().is_some_and(|it| !it.needs_copy);
         self.counted(token)
@@ -105,7 +111,8 @@ impl<'a> StatusInput<'a> {
             .filter(|node| node.lacks_vote(self.cluster))
     }
 
-    /// For each engine that cannot reach a voting replica: since when.
+    /// For each of the token's engines that cannot reach a voting replica, the time at which it
+    /// lost contact.
     fn silences(&self, token: Token) -> impl Iterator<Item = Timestamp> {
         self.with_data(token).filter_map(|node| {
             let seconds = i64::try_from(node.order()?.unheard_seconds?).ok()?;
@@ -130,8 +137,9 @@ impl<'a> StatusInput<'a> {
     }
 
     fn awaits_admission(&self, token: Token) -> bool {
-        // A replica that is cut off still appears as a voter, so also look for a voter that has
-        // been unreachable for 3 s. An election would have ended by then.
+        // Counting the voters is not enough, because a partitioned replica still appears as a
+        // voter. So also look for a voter that has been unreachable for 3 s. An election would have
+        // ended by then.
         let misses_voter =
             |it: &Node<'_>| it.order().is_some_and(|it| it.unheard_seconds >= Some(3));
         self.unadmitted(token).next().is_some()
@@ -141,8 +149,9 @@ impl<'a> StatusInput<'a> {
             && (self.missing(token).next().is_some() || self.silences(token).next().is_some())
     }
 
-    /// When the engines stop waiting for the missing replicas; `None` if they are not waiting for
-    /// admission, or wait without a timeout.
+    /// Restarted replicas may not vote while a missing replica may have newer writes. Returns when
+    /// the engines stop waiting for the missing replicas; `None` if they are not waiting, or wait
+    /// without a timeout.
     pub(super) fn end_of_admission_wait(&self, token: Token) -> Option<Timestamp> {
         if !self.cluster.gives_up_by_timer() || !self.awaits_admission(token) {
             return None;
@@ -150,11 +159,12 @@ impl<'a> StatusInput<'a> {
         self.recovery_deadline(token)
     }
 
-    /// When the missing replicas have had `spec.recovery.waitSeconds` to return.
+    /// The time at which the missing replicas will have been gone for `spec.recovery.waitSeconds`.
     fn recovery_deadline(&self, token: Token) -> Option<Timestamp> {
         let recovery = &self.cluster.spec.recovery;
-        // Older engines do not report how long a replica has been unreachable. Use the proof time
-        // of the restarted nodes instead, because the replica was already missing then.
+        // Engines of older releases do not report how long a replica has been unreachable. For
+        // them, use the time at which the restarted nodes got their proofs, because the replica was
+        // already missing then.
         let proofs = self
             .unadmitted(token)
             .filter_map(|node| node.heard()?.proof.since);

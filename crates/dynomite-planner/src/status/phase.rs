@@ -1,4 +1,5 @@
-//! Decides a cluster's phase, which waits make it `Stalled`, and whether it is settled.
+//! Decides a cluster's phase. This includes whether the cluster is `Stalled` (needs an
+//! administrator), and whether it is settled (nothing is left to do).
 
 use dynomite_api::crd::ClusterPhase;
 
@@ -55,8 +56,8 @@ impl StatusInput<'_> {
         }
     }
 
-    /// Whether the last pod of a roll is restarting. No step waits for that pod, so only the
-    /// previous phase shows that its absence was planned.
+    /// Whether the last pod of a rolling restart is restarting. The plan has nothing left to wait
+    /// for then, so only the previous phase, `Updating`, shows that the pod is down on purpose.
     fn last_pod_rolls(&self) -> bool {
         let Some(previous) = self.previous else {
             return false;
@@ -71,7 +72,7 @@ impl StatusInput<'_> {
         previous.phase == Some(ClusterPhase::Updating) && !missing.any(has_failed)
     }
 
-    /// The actions that change something.
+    /// The planned actions that change the ring. Events, backups and the like are left out.
     pub(super) fn changes(&self) -> impl Iterator<Item = &Planned> {
         let actions = self.plan.actions.iter();
         actions.filter(|planned| {
@@ -84,22 +85,24 @@ impl StatusInput<'_> {
         failures.filter(|failure| !leaves_ring_unchanged(failure.step))
     }
 
-    /// The waits that keep the cluster from being as declared.
+    /// What the operator must wait for before the cluster matches its spec. Purely informational
+    /// notices are left out.
     pub(super) fn obstacles(&self) -> impl Iterator<Item = &Wait> {
         let waits = self.waits.iter().map(|waiting| &waiting.wait);
         waits.filter(|wait| !wait.informs())
     }
 
-    /// The wait that makes the cluster `Stalled`. A decision that would end an outage has priority
-    /// over other waits for an administrator.
+    /// The problem that makes the cluster `Stalled`, because it needs an administrator. If there
+    /// are several, a decision that would end an outage comes first.
     pub(super) fn stalling(&self) -> Option<&Wait> {
         let outages = [reason::NO_PROVEN_REPLICA, reason::AWAITING_ADMISSION];
         let stalling = self.obstacles().filter(|wait| wait.stalls());
         stalling.min_by_key(|wait| !outages.contains(&wait.reason()))
     }
 
-    /// The main reason why the cluster does not match its spec. In order of priority: a wait for an
-    /// administrator, a blocked pod, a failed action, any other wait.
+    /// The main reason why the cluster does not match its spec. In order of priority: a problem
+    /// that needs an administrator, a pod that cannot run, a failed action, anything else that the
+    /// operator waits for.
     pub(super) fn explanation(&self) -> Option<(String, String)> {
         let said = |wait: &Wait| (wait.reason().to_owned(), wait.message());
         let rank = |wait: &&Wait| match wait {
@@ -134,8 +137,8 @@ impl StatusInput<'_> {
     }
 }
 
-/// Whether a step leaves the ring unchanged. Backups have their own status, and REST calls get
-/// their own answer.
+/// Whether the cluster's status ignores the actions of a planner step, because they do not change
+/// the ring. For example, backups have their own status, and REST calls get their own response.
 fn leaves_ring_unchanged(step: StepName) -> bool {
     matches!(
         step,
@@ -170,7 +173,7 @@ impl Wait {
         )
     }
 
-    /// Whether the wait only informs, and the cluster still matches its spec.
+    /// Whether this is only information for the user, and the cluster still matches its spec.
     pub fn informs(&self) -> bool {
         matches!(
             self,

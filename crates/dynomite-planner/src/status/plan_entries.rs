@@ -1,4 +1,5 @@
-//! Decides which failures, actions and waits `status.plan` shows.
+//! Builds `status.plan`, which shows what has failed, what the operator is doing, and what it is
+//! waiting for.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +8,13 @@ use dynomite_api::crd::PlanStatus;
 use super::StatusInput;
 use crate::plan::{Action, StepName, Waiting};
 
-/// How many entries `status.plan` has at most; a ring of many nodes may wait for each.
+/// The maximum number of entries in `status.plan`. A large ring could otherwise have an entry for
+/// each node.
 const PLAN_LIMIT: usize = 32;
 
 impl StatusInput<'_> {
-    /// The failures, actions and waits. Sending a desired document is left out, because it
-    /// completes at once.
+    /// The entries of `status.plan`: failures, actions, and what the operator waits for. Sending a
+    /// configuration to a sidecar is not listed, because it completes at once.
     pub(super) fn plan_entries(&self) -> Vec<PlanStatus> {
         let mut entries: BTreeMap<(StepName, u8, usize), PlanStatus> = BTreeMap::new();
         let mut add = |step: StepName, class, reason: &str, message: String| {

@@ -1,5 +1,5 @@
-//! The requests that the engines have refused recently, although a single Redis server would accept
-//! them.
+//! Reports the requests that the engines have refused recently, although a single Redis server
+//! would accept them.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -8,10 +8,12 @@ use super::conditions::{ConditionValue, no};
 use crate::reason;
 use crate::ring::{Node, Ring};
 
-/// The maximum number of commands of each kind that a message lists.
+/// The maximum number of command names that the message lists for each kind of refusal.
 const NAMED: usize = 8;
 
-/// The commands with their counts, the most frequent first; `None` without a refusal of this kind.
+/// Lists the refused commands with their counts, the most frequent first; `None` if there are none.
+/// `spans_nodes` selects the commands whose keys were on several nodes, or else the unsupported
+/// commands.
 fn listed(ring: &Ring<'_>, spans_nodes: bool) -> Option<String> {
     let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
     let all = ring

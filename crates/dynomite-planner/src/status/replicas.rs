@@ -1,5 +1,6 @@
-//! Which replicas serve their token, lead it and vote for it. For a node that the operator cannot
-//! reach, the reports of its replicas' engines are used.
+//! Decides for the status which replicas serve their token, lead it and vote for it. If the
+//! operator cannot reach a node, it uses what the engines of the other replicas report about that
+//! node.
 //!
 //! A *lapse* is a short fault of a replica that clients do not notice. The status ignores it during
 //! a grace period.
@@ -20,8 +21,8 @@ use crate::ring::Node;
 use crate::ring::write_order::leads;
 use crate::wait::Wait;
 
-/// How long a node that reports ready waits for the kubelet to mark its pod ready. After that it
-/// counts as running anyway.
+/// How long to wait for the kubelet to mark a pod ready, after its node has reported that it is
+/// ready. After this time, the node counts as running anyway.
 const POD_READY_TIMEOUT: SignedDuration = SignedDuration::from_secs(5);
 
 impl<'a> StatusInput<'a> {
@@ -33,7 +34,8 @@ impl<'a> StatusInput<'a> {
         if self.is_cut_from_quorum(node) && !self.overlooks(Lapse::NoVote, node) {
             return Some(false);
         }
-        // Even at `DC_ONE`, a replica accepts no writes while it neither leads nor follows.
+        // Do not count a replica that is neither leader nor follower, because it accepts no writes
+        // even at `DC_ONE`.
         if node.refuses_quorum() && node.order().is_some_and(|it| it.role == OrderRole::Waiting) {
             return Some(false);
         }
@@ -41,18 +43,20 @@ impl<'a> StatusInput<'a> {
             .order()
             .is_some_and(|it| !it.needs_copy && !it.refuses_quorum);
         let elects = only_waits && self.overlooks(Lapse::NoVote, node);
-        // A node that follows a home still serves until its copy begins, even if its data may
-        // differ from the home's.
+        // Also count a node that replicates from the home. It serves until its full resync begins,
+        // even if its data may differ from the home's.
         Some(self.runs(node) && (node.takes_part(self.cluster) || elects || node.reaches_home()))
     }
 
-    /// Whether a classical engine reaches too few replicas for the ring's consistency.
+    /// Whether the engine of a leaderless ring reaches too few replicas for the ring's consistency
+    /// level.
     pub(super) fn is_cut_from_quorum(&self, node: &Node<'_>) -> bool {
         self.cluster.needs_majority() && node.order().is_none() && node.refuses_quorum()
     }
 
-    /// Whether the store and the engine work, and clients can reach them. Any ready pod of the ring
-    /// can forward requests to this node, so a slow or dead kubelet causes no outage.
+    /// Whether a node's store and engine work, and clients can reach them. The node's own pod need
+    /// not be marked ready, because any ready pod of the ring can forward requests to it. So a slow
+    /// or dead kubelet causes no outage.
     pub(super) fn runs(&self, node: &Node<'_>) -> bool {
         let Some(report) = node.heard().filter(|_| !node.terminating()) else {
             return false;
@@ -85,8 +89,8 @@ impl<'a> StatusInput<'a> {
         (!node.pod_ready()).then_some(false)
     }
 
-    /// The facts of the running engines that see a majority. Other engines are ignored, because the
-    /// facts of a hung engine are stale.
+    /// The replication state that the token's engines report, from the running engines that see a
+    /// majority. Other engines are ignored, because a hung engine's report is stale.
     fn witnesses(&self, token: Token) -> impl Iterator<Item = &'a OrderFacts> {
         let running = self.ring.holders(token).filter(|node| self.runs(node));
         running.filter_map(Node::order).filter(|it| it.majority)
@@ -96,7 +100,8 @@ impl<'a> StatusInput<'a> {
         self.witnesses(token).next().is_some()
     }
 
-    /// The leader of the majority, or else a replica that leads alone at `DC_ONE`.
+    /// The token's leader as the majority sees it. Without a majority, a replica that leads alone
+    /// at `DC_ONE`.
     pub(super) fn leader(&self, token: Token) -> Option<&'a Node<'a>> {
         let mut holders = self.ring.holders(token);
         if let Some(facts) = self.witnesses(token).next() {
@@ -109,7 +114,8 @@ impl<'a> StatusInput<'a> {
         })
     }
 
-    /// The members of the majority. Without a majority, the replicas that could vote.
+    /// The replicas that form the token's majority. Without a majority, the replicas that could
+    /// vote.
     pub(super) fn voters(&self, token: Token) -> impl Iterator<Item = &'a Node<'a>> {
         let has_majority = self.has_majority(token);
         let before = self.previous_token(token);
@@ -142,11 +148,12 @@ impl<'a> StatusInput<'a> {
 pub(super) enum Lapse {
     /// The node does not answer the operator.
     Silence,
-    /// The node has its data and fails its health checks, as during a slow request.
+    /// The node has its data but fails its health checks, for example during a slow request.
     Slowness,
     /// The replica is not part of a majority, as in an election.
     NoVote,
-    /// The replica votes, and its store is not in sync, as under a burst of writes.
+    /// The replica votes, but its store lags behind the leader, for example under a burst of
+    /// writes.
     Lag,
 }
 
@@ -170,7 +177,8 @@ impl Lapse {
         }
     }
 
-    /// The key and the length of the grace period.
+    /// The key under which this fault's grace period is recorded for a pod, and the length of that
+    /// period.
     fn period(self, pod_uid: &str) -> (String, SignedDuration) {
         let seconds = if self == Self::Lag { 10 } else { 2 };
         (
@@ -180,7 +188,8 @@ impl Lapse {
     }
 }
 
-/// The grace periods of all current lapses.
+/// The key and length of the grace period for each node that currently has a short fault (a
+/// `Lapse`).
 pub(super) fn periods(observed: &Observed) -> impl Iterator<Item = (String, SignedDuration)> {
     observed.reports.iter().filter_map(|(name, report)| {
         let uid = observed.pods.get(name)?.metadata.uid.as_deref()?;
@@ -189,9 +198,9 @@ pub(super) fn periods(observed: &Observed) -> impl Iterator<Item = (String, Sign
 }
 
 impl StatusInput<'_> {
-    /// Whether a node's lapse is still within its grace period. There is no grace period during an
-    /// outage. Otherwise a new pod or a restarted operator, which starts a new period, would report
-    /// the outage as over.
+    /// Whether the status ignores a node's short fault, because the fault is still within its grace
+    /// period. There is no grace period during an outage. A new pod or a restarted operator starts
+    /// a new period, which would otherwise make the outage look as if it had ended.
     fn overlooks(&self, lapse: Lapse, node: &Node<'_>) -> bool {
         let (key, limit) = lapse.period(node.pod_uid());
         let grace_periods = self.outcome.grace_periods.as_ref();

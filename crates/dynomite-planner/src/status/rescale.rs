@@ -1,4 +1,4 @@
-//! A rescale in the status: its progress, its condition, and the resulting key ranges.
+//! Builds the status of a rescale: its progress, its condition, and the resulting hash ranges.
 
 use dynomite_api::Token;
 use dynomite_api::crd::{ConditionType, RangeStatus, RescaleStatus, condition};
@@ -13,15 +13,16 @@ use crate::reason;
 use crate::ring::rescale::ChangeProgress;
 use crate::ring::write_order;
 
-/// The minimum interval between updates of a copy's progress. The numbers differ in every report,
-/// and each change is a write to the API server.
+/// The minimum interval between status updates for the progress of a key migration. The numbers
+/// differ in every report, and each update is a write to the API server.
 const PROGRESS_UPDATE_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
 
 impl StatusInput<'_> {
     pub(super) fn ranges(&self) -> Vec<RangeStatus> {
         let Some(desired) = self.ring.rescale.desired() else {
-            // Keep the previous ranges while the record is unreadable. An empty list would mean
-            // that each range ends at its token.
+            // Keep the previous ranges while the stored assignment of hash ranges to tokens is
+            // unreadable. An empty list would claim the default assignment, in which each range
+            // ends at its token.
             return self.previous.map_or_default(|it| it.ranges.clone());
         };
         desired
@@ -36,7 +37,8 @@ impl StatusInput<'_> {
             .collect()
     }
 
-    /// The groups that own keys. Clients do not need a new or an emptied group.
+    /// The tokens that own keys. During a rescale, a new or an emptied token owns none, so clients
+    /// do not need its replicas.
     pub(super) fn owning_tokens(&self) -> impl Iterator<Item = Token> {
         let ids = self.ring.tokens.by_ordinal.iter().copied();
         ids.filter(|id| self.ring.rescale.owns_keys(*id))
@@ -46,13 +48,14 @@ impl StatusInput<'_> {
         let state = &self.ring.rescale;
         let (change, present) = (state.progress(), self.ring.tokens.by_ordinal.len());
         let previous = self.previous.and_then(|it| it.rescale.as_ref());
-        // Deleting leftover keys (a sweep) is shown only as the end of a rescale, not on its own.
+        // Show the deletion of leftover keys only if it follows a rescale that the status already
+        // shows. On its own, it is not a rescale.
         let goes_on = change.is_some() || state.is_changing() && previous.is_some();
         if !goes_on && present == self.cluster.tokens.len() {
             return None;
         }
-        // Ignore the recorded goal if the spec already asks for a different size, which is still
-        // being checked.
+        // Ignore the rescale in progress if the spec already asks for another size than its target.
+        // The operator is still checking that new size.
         let change = change.filter(|it| it.to == self.cluster.tokens.len());
         let (reason, message) = self.rescale_activity();
         let mut status = RescaleStatus {
@@ -86,7 +89,8 @@ impl StatusInput<'_> {
         })
     }
 
-    /// The rescale step's own wait, or else the wait that has kept that step from running.
+    /// The reason and message for what the rescale is waiting for. If the rescale step reports
+    /// nothing, returns the problem that has kept that step from running.
     fn rescale_activity(&self) -> (&str, String) {
         let own = self.waits.iter().find(|it| it.step == StepName::Rescale);
         match own.map(|it| &it.wait).or_else(|| self.obstacles().last()) {
@@ -105,8 +109,8 @@ impl StatusInput<'_> {
         let leader = reports
             .filter(|it| it.map.as_ref() == Some(map))
             .max_by_key(|it| it.term)?;
-        // Before the copy begins, the leader may report the progress of deleting leftover keys.
-        // That sends no bytes, and is ignored.
+        // Ignore progress in which no bytes were sent. Before it begins to migrate keys, the leader
+        // may report the progress of deleting leftover keys.
         leader.progress.filter(|it| it.bytes > 0)
     }
 
@@ -202,7 +206,7 @@ mod tests {
         };
         for (total_keys, scanned_keys, backlog_bytes, elapsed_ms, expected) in [
             (80, 40, 0, 10_000, (37, Some(500), Some(50))),
-            // Clients have added keys during the scan.
+            // Clients have added keys during the scan, so more keys were scanned than expected.
             (80, 999, 0, 10_000, (50, Some(500), Some(20))),
             // The scan is complete, but its large keys are still being sent.
             (80, 80, 45_000, 10_000, (27, Some(500), Some(290))),

@@ -1,4 +1,4 @@
-//! The status of rings in many states.
+//! Tests that the status describes rings correctly in many states.
 
 use dynomite_api::contract::{
     ConsistencyLevel, FINDING_STORE_CANNOT_SAVE, FINDING_STORE_FULL, Finding, Remedy,
@@ -326,7 +326,7 @@ fn a_warm_up_tells_how_far_it_is_and_how_long_it_takes() {
         ("Connecting", 0, None, None),
         ("Copying", 5, None, None),
         ("Copying", 5, Some(20), Some(25)),
-        // The estimate was too small.
+        // More bytes were copied than the estimated total, so the progress stops at 99 %.
         ("Copying", 30, Some(20), Some(99)),
         ("Copying", 0, Some(0), None),
         ("Following", 30, Some(20), Some(100)),
@@ -396,7 +396,8 @@ fn the_remedies_of_a_silent_node_stay_in_the_status() {
         .reports
         .insert("ring-c-0".to_owned(), unknown);
     assert_eq!(of(&published(&mut world)), told);
-    // A new pod or a restarted sidecar starts with an empty list.
+    // The list of automatic repairs is empty again, because a new pod or a restarted sidecar starts
+    // without one.
     world.tick();
     assert!(of(&published(&mut world)).is_empty());
 }
@@ -405,7 +406,8 @@ fn the_remedies_of_a_silent_node_stay_in_the_status() {
 fn replicas_are_not_called_in_sync_while_that_is_in_doubt() {
     use dynomite_api::contract::{Received, Source};
     let mut world = FakeCluster::settled(3, 1);
-    // A coordinator has just disconnected. It may reconnect and send the remaining writes.
+    // One replica has fewer writes from a node that has only just disconnected. The result must be
+    // `Unknown`, because that node may reconnect and send the remaining writes.
     for (life, last) in world.lives.values_mut().zip([9, 7, 9]) {
         let source = Source {
             last,
@@ -417,7 +419,7 @@ fn replicas_are_not_called_in_sync_while_that_is_in_doubt() {
     world.tick();
     let level = says(&published(&mut world), ConditionType::ReplicasLevel);
     assert_eq!(level, pair("Unknown", "NodeInDoubt"));
-    // The same holds while a node of a removed rack is unreachable.
+    // The condition is also `Unknown` while a node of a removed rack is unreachable.
     for life in world.lives.values_mut() {
         life.received = Some(Received::default());
     }

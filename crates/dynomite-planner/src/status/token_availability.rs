@@ -1,5 +1,5 @@
-//! Whether each token can be served: its headroom, and full or busy stores that keep it from
-//! accepting writes.
+//! Decides whether each token can be served. A token needs enough ready replicas, and their stores
+//! must not be too full or too busy to accept writes.
 
 use dynomite_api::Token;
 use dynomite_api::contract::{OrderFacts, OrderRole, REASON_SLOW_REQUEST};
@@ -14,10 +14,10 @@ use crate::ring::{Node, write_order};
 const FINDINGS: &str =
     "memory or free space on its volume, is shown in status.racks[].nodes[].findings";
 
-/// Why the replicas of a token accept no writes, if their stores are the cause.
+/// Why a token accepts no writes, if the cause is that its stores refuse them, for example because
+/// they are full.
 pub(super) fn why(replicas: &[&Node<'_>], required: usize) -> Option<String> {
-    // A replica that is cut off may also act as a leader. Ignore it if another leader has the
-    // majority.
+    // A partitioned replica may also act as a leader. Ignore it if another leader has the majority.
     let has_majority = |node: &Node<'_>| node.order().is_some_and(|it| it.majority);
     let any_majority = replicas.iter().any(|it| has_majority(it));
     let mut leaders = replicas
@@ -32,7 +32,8 @@ pub(super) fn why(replicas: &[&Node<'_>], required: usize) -> Option<String> {
     let (refusing, others): (Vec<&Node<'_>>, Vec<_>) =
         replicas.iter().partition(|node| node.refuses_writes());
     let taking = others.iter().filter(|node| node.may_serve()).count();
-    // A store in a following datacenter applies the home's writes even beyond its memory limit.
+    // Report nothing if all refusing stores replicate from the home, because such a store applies
+    // the home's writes even beyond its memory limit.
     if refusing.iter().all(|node| node.follows_home()) || taking >= required {
         return None;
     }
@@ -44,7 +45,8 @@ pub(super) fn why(replicas: &[&Node<'_>], required: usize) -> Option<String> {
     ))
 }
 
-/// Why all writes of a token wait, if a slow request is the cause. Its nodes stay ready meanwhile.
+/// Why all writes to a token are blocked, if a slow request in a store is the cause. The token's
+/// nodes stay ready meanwhile.
 fn why_busy(replicas: &[&Node<'_>], required: usize) -> Option<String> {
     let (busy, others): (Vec<&Node<'_>>, Vec<_>) = replicas.iter().partition(|node| {
         let mut findings = node.heard().into_iter().flat_map(|it| &it.findings);
@@ -62,15 +64,16 @@ fn why_busy(replicas: &[&Node<'_>], required: usize) -> Option<String> {
 }
 
 impl StatusInput<'_> {
-    /// How many replicas of a token serve and how many a quorum needs, among the racks that count.
+    /// How many replicas of a token serve, and how many the consistency level needs. Only the racks
+    /// that count for a quorum are considered.
     pub(super) fn headroom(&self, token: Token) -> Headroom {
         let serves = |node: &Node<'_>| self.serves_token(node);
         let mut counted = self.ring.headroom_where(self.cluster, token, None, &serves);
         if counted.ready >= counted.required {
             return counted;
         }
-        // One replica that reaches the home is enough. At `DC_ONE`, so is one classical replica,
-        // even in a non-voting rack.
+        // Treat the token as served if one replica reaches the home. In a leaderless ring at
+        // `DC_ONE`, one running replica is enough too, even if its rack does not count for quorums.
         let serves_alone = |it: &Node<'_>| {
             let is_classical = it.order().is_none() && !self.cluster.needs_majority();
             self.runs(it) && (is_classical || it.reaches_home())
@@ -79,8 +82,8 @@ impl StatusInput<'_> {
             counted.ready = counted.required;
             return counted;
         }
-        // A classical node that cannot reach a quorum itself still answers the engines that can
-        // reach it.
+        // In a leaderless ring, also count a node that cannot reach a quorum itself, if some other
+        // engine does reach a quorum. The node still answers the engines that can reach it.
         let reaches_quorum = |node: &Node<'_>| {
             let reaches = |it: &OrderFacts| {
                 let is_classical = it.role == OrderRole::Classical;
@@ -97,19 +100,20 @@ impl StatusInput<'_> {
                 .ring
                 .headroom_where(self.cluster, token, None, &answers);
         } else if !self.has_majority(token) {
-            // Voters without a leader do not serve. Count them up to one below the quorum, to show
-            // that fewer replicas have to return.
+            // Without a leader, the voting replicas do not serve. Count them anyway, to show that
+            // fewer replicas have to return. Stay one below the quorum, so that the token still
+            // shows as unavailable.
             let voters = self.voters(token).count();
             counted.ready = counted.ready.max(voters.min(counted.required - 1));
         } else if counted.at_best >= counted.required {
-            // The engines report a majority, so they reach enough of the replicas that the operator
-            // cannot reach.
+            // Treat the token as served, because its engines report a majority. So they reach
+            // enough of the replicas that the operator cannot reach.
             counted.ready = counted.required;
         }
         counted
     }
 
-    /// The replicas of each token, in order of the tokens.
+    /// The status of each token and its replicas, sorted by token.
     pub(super) fn tokens(&self) -> Vec<TokenStatus> {
         let mut tokens = self.ring.tokens.by_ordinal.clone();
         tokens.sort_unstable();
@@ -154,7 +158,8 @@ impl StatusInput<'_> {
         (is_served || counted.at_best < counted.required).then_some(is_served)
     }
 
-    /// A token that is not served, or else a token that may not be served, with that verdict.
+    /// The token in the worst state, with its result from `is_served`. A token that is not served
+    /// comes before one whose state is unknown. `None` if all tokens are served.
     pub(super) fn scarcest(&self) -> Option<(Token, Option<bool>)> {
         let judged = self
             .owning_tokens()

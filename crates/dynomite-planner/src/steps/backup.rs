@@ -1,4 +1,5 @@
-//! The backup step: advances the status of each backup, then runs retention and verification.
+//! The planner step for backups. It advances the status of each backup, deletes expired backups,
+//! and has backups verified.
 //!
 //! `node_documents` reads these statuses and tells the nodes which snapshots to take.
 
@@ -42,8 +43,8 @@ pub(super) fn snapshot(pass: &Pass<'_>) -> Step {
     step
 }
 
-/// Advances the derived backups. This is the only part of the step that also runs while a restore
-/// replaces the ring's data.
+/// Advances the backups that a point-in-time restore builds from the archived write log. This is
+/// the only part of the backup step that also runs while a restore replaces the ring's data.
 pub(super) fn derivations(view: &BackupView<'_>, step: &mut Step) {
     let all = view.observed.backups.values();
     for backup in all.filter(|it| backups::is_being_derived(it)) {
@@ -54,8 +55,8 @@ pub(super) fn derivations(view: &BackupView<'_>, step: &mut Step) {
     backup::release_scratch(view.observed, step);
 }
 
-/// Updates a status that an operator of an older release wrote: the condition Finished may be
-/// missing, or a URL may contain a secret.
+/// Upgrades a backup status that an operator of an older release wrote. Adds the condition
+/// `Finished` if it is missing, and removes secrets from URLs.
 fn update_status(backup: &DynomiteBackup, step: &mut Step) {
     let name = backup.metadata.name.as_deref().unwrap_or_default();
     let Some(before) = backup.status.as_ref().filter(|_| !step.writes_backup(name)) else {
@@ -73,7 +74,7 @@ fn update_status(backup: &DynomiteBackup, step: &mut Step) {
 }
 
 /// Annotates a backup with its outcome. A backup that an older operator created also gets the
-/// annotations that protect it from pruning.
+/// annotations that keep Argo CD from pruning it.
 fn annotate(backup: &DynomiteBackup, step: &mut Step) {
     let name = backup.name_any();
     let mut annotations = backup::missing_annotations(backup).unwrap_or_default();
@@ -95,8 +96,9 @@ fn annotate(backup: &DynomiteBackup, step: &mut Step) {
 fn advance_one(view: &BackupView<'_>, backup: &DynomiteBackup, busy: &mut Busy, step: &mut Step) {
     let name = backup.name_any();
     let before = backup::status_of(backup);
-    // Do not begin until the requesting annotation is removed. If the backup finished first, the
-    // request would be refused because a finished backup has that name.
+    // If an annotation has requested this backup, do not begin until that annotation is removed. If
+    // the backup finished first, the operator would refuse the request because a finished backup
+    // has that name.
     let begins = matches!(before.phase, None | Some(BackupPhase::Pending));
     let asked = begins && view.cluster.backup_asked.as_ref() == Some(&name);
     if asked || backup::needs_finalizer(backup) && !backup::has_finalizer(backup) {
@@ -133,7 +135,7 @@ fn advance_one(view: &BackupView<'_>, backup: &DynomiteBackup, busy: &mut Busy, 
     write(backup, status, step);
 }
 
-/// Writes a status that has changed, with the Event for a new phase.
+/// Writes a backup's status if it has changed, and emits an Event if the backup has begun or ended.
 pub(super) fn write(backup: &DynomiteBackup, status: DynomiteBackupStatus, step: &mut Step) {
     let name = backup.metadata.name.as_deref().unwrap_or_default();
     let before = backup::status_of(backup);

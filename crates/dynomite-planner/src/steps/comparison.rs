@@ -1,8 +1,9 @@
-//! Tells the nodes to start and stop comparing their keys, one token at a time, and reports keys
-//! that differ.
+//! Tells the replicas of one token at a time to start and stop comparing their keys, and reports
+//! keys that differ.
 //!
-//! The instruction to compare is not part of a desired document's digest, because it does not
-//! affect the node's lifecycle.
+//! The instruction to compare is part of the configuration that the operator sends to a sidecar
+//! (the desired document). It is left out of that document's digest, because it does not affect the
+//! node's lifecycle.
 
 use dynomite_api::contract::CompareOrder;
 
@@ -18,7 +19,8 @@ pub(crate) fn order_and_report(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     let next = pass.compared;
     step.wake_all(next.due);
-    // Include the nodes of removed racks: if no replica has all writes, their data counts too.
+    // Include the nodes of removed racks, because their data is needed too if no replica has all
+    // writes.
     for node in pass.ring.all() {
         let Some(said) = node.comparison() else {
             continue;
@@ -37,14 +39,15 @@ pub(crate) fn order_and_report(pass: &Pass<'_>) -> Step {
     step
 }
 
-/// The merge or the comparison in which a node takes part.
+/// The instruction for a node to merge or to compare its keys with those of its replicas; `None` if
+/// it should do neither.
 pub(crate) fn order(pass: &Pass<'_>, node: &Node<'_>) -> Option<CompareOrder> {
     recovery::merge_order(pass, node)
         .or_else(|| schedule::order(pass.cluster, pass.ring, pass.compared, node))
 }
 
-/// Sends a node its document if only the instruction to compare has changed. Otherwise
-/// `node_documents` sends it along with the other changes.
+/// Sends a node its configuration if only the instruction to compare keys has changed. If more has
+/// changed, the module `node_documents` sends the instruction along with the other changes.
 fn assign(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
     if let Some((desired, address)) = node_documents::if_up_to_date(pass, node) {
         let why = "its replicas are to be compared, or have been";
@@ -52,7 +55,7 @@ fn assign(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
     }
 }
 
-/// Writes an Event about the repairs of the round that has just ended.
+/// Emits an Event if the key comparison that has just ended has repaired any keys.
 fn tell(node: &Node<'_>, ordered: Option<u64>, step: &mut Step) {
     let last = schedule::ended(node).filter(|last| Some(last.round) == ordered);
     let Some(found) = last
@@ -120,7 +123,8 @@ mod tests {
         world.tick();
     }
 
-    /// The nodes to which a plan sends a document, each with the comparison round in that document.
+    /// The nodes to which a plan sends a configuration, each with the number of the key comparison
+    /// that it is told to run.
     fn told(plan: &Plan) -> Vec<(String, Option<u64>)> {
         let assigned = plan.actions.iter().filter_map(|p| match &p.action {
             Action::Assign { node, desired, .. } => Some((
@@ -139,7 +143,7 @@ mod tests {
             .collect()
     }
 
-    /// The leader reports its result.
+    /// Makes the leader report that its key comparison has ended with the result `found`.
     fn finish(world: &mut FakeCluster, leader: &str, found: CompareTally) {
         world.ends_comparison(leader, found, None);
     }
@@ -217,7 +221,8 @@ mod tests {
             level.map(|c| (c.status.as_str(), c.reason.as_str())),
             Some(("False", "ReplicasDiffer"))
         );
-        // Some keys were repaired, so the remaining keys are retried soon.
+        // The comparison has repaired only some of the differing keys, so expect another comparison
+        // soon.
         later(&mut world, 61);
         assert_eq!(told(&world.pass()), of(&FIRST, Some(2)));
         assert_eq!(world.reasons(), ["ReplicasDiffer"], "until it has ended");
@@ -288,7 +293,8 @@ mod tests {
         let mut world = world(2, 1);
         later(&mut world, 61);
         let plan = world.plan();
-        // Only one of the two documents arrived.
+        // Deliver the instruction to only one of the two nodes. The next reconcile must send it to
+        // the other.
         world.act(&plan.actions[0].action);
         world.tick();
         assert_eq!(told(&world.pass()), of(&["ring-b-0"], Some(1)));

@@ -1,8 +1,9 @@
-//! The ring's last backup and restore, for the nodes' documents.
+//! Finds the time and result of the ring's last backup and last restore, which the operator sends
+//! to each sidecar.
 //!
-//! They are read from the `DynomiteBackup` and `DynomiteRestore` objects. Users and retention
-//! delete such objects, so the history in the nodes' current documents counts too: a deleted
-//! restore has still happened.
+//! They are read from the `DynomiteBackup` and `DynomiteRestore` objects. Users and the retention
+//! policy delete such objects, but a deleted restore has still happened. So the values that the
+//! sidecars already have count too.
 
 use dynomite_api::contract::{LastRun, RingHistory, RunStatus};
 use dynomite_api::crd::{
@@ -40,15 +41,16 @@ pub(crate) fn of(
     }
 }
 
-/// The last run. A pending run takes precedence, so that a script that polls never mistakes an
-/// earlier run for its own.
+/// Picks the last backup or restore, from the existing `objects` and from those that the nodes
+/// remember (`held`). A pending one takes precedence, so that a polling script never mistakes an
+/// earlier result for its own.
 fn last(
     objects: impl Iterator<Item = LastRun>,
     held: impl Iterator<Item = LastRun>,
     now: Timestamp,
 ) -> Option<LastRun> {
-    // A pending run in a node's document matters only if its object was deleted. That has cancelled
-    // the run, so it counts as unsuccessful.
+    // Treat a pending backup or restore that the nodes remember as unsuccessful. That entry is
+    // picked only if its object was deleted, and the deletion has cancelled it.
     let held = held.map(|run| match run.status {
         RunStatus::Pending => LastRun {
             status: RunStatus::Unsuccessful,
@@ -58,7 +60,8 @@ fn last(
     });
     let held = held.max_by_key(|run| (run.time, run.status == RunStatus::Completed));
     let is_pending = |run: &LastRun| run.status == RunStatus::Pending;
-    // On a tie, `max_by_key` returns the last item, so an object wins over what the nodes remember.
+    // Put the objects last, so that they win a tie with what the nodes remember. `max_by_key`
+    // returns the last of equal items.
     let all = held.into_iter().chain(objects);
     all.max_by_key(|run| (is_pending(run), !is_ahead(run.time, now), run.time))
 }
@@ -72,8 +75,8 @@ fn of_backup(cluster: &Cluster, object: &DynomiteBackup) -> Option<LastRun> {
     }
     let status = object.status.as_ref()?;
     let is_own = status.cluster_uid == cluster.id.uid;
-    // A backup that failed before it began has no cluster UID. A failed import does not count as a
-    // backup.
+    // Also count a backup without a cluster UID, because a backup that failed before it began has
+    // none. Do not count a failed import of an existing backup.
     let was_tried =
         (is_own || status.cluster_uid.is_empty()) && backups::imported_directory(object).is_none();
     match status.phase? {
@@ -87,7 +90,8 @@ fn of_backup(cluster: &Cluster, object: &DynomiteBackup) -> Option<LastRun> {
             let end = failed.map(|it| &it.last_transition_time);
             run(RunStatus::Unsuccessful, end, &object.metadata)
         }
-        // The backup is unfinished and being deleted, which cancels it.
+        // Count this backup as unsuccessful. It is unfinished and is being deleted, which cancels
+        // it.
         phase if was_tried && !phase.is_final() => {
             let end = object.metadata.deletion_timestamp.as_ref();
             run(RunStatus::Unsuccessful, end, &object.metadata)
@@ -103,7 +107,8 @@ fn of_restore(cluster: &Cluster, observed: &Observed, object: &DynomiteRestore) 
     let status = object.status.as_ref()?;
     let is_own = status.cluster_uid.is_empty() || status.cluster_uid == cluster.id.uid;
     let outcome = match status.phase? {
-        // A recreated copy of an earlier restore has not run, so it does not count.
+        // Skip, among others, a DynomiteRestore that was created again after it had already run,
+        // because it has restored nothing this time.
         phase if !phase.is_final() || !is_own || status.reason == reason::DONE_BEFORE => {
             return None;
         }

@@ -1,10 +1,11 @@
-//! The steps of a plan, in order.
+//! Builds the plan for one reconcile (a "pass") by running the planner's steps in order.
 //!
 //! - Steps that only add or report (`provision`, `access`, `volume_claims`, `node_documents`, `warm_up`,
 //!   `renewal`) all act in the same pass: a node must be able to start while another object waits.
 //! - Steps that may delete a pod (`replace`, `dead_container`, `removed_racks`, `resize`, `roll`) come
 //!   after them. They wait for earlier changes to a `StatefulSet`, and do one thing in each pass.
-//! - Backups begin when no pod is being deleted, and comparisons (`comparison`) when no backup runs.
+//! - Backups begin when no pod is being deleted. Key comparisons between replicas (`comparison`)
+//!   begin when no backup runs.
 //! - A rescale comes last, and waits for all other steps.
 //!
 //! A step that finds the state unsafe, such as contradicting tokens, stops the pass. While a
@@ -42,7 +43,8 @@ use suspension::{is_left_alone, tell_last_wait, yields_to_restore};
 
 pub use suspension::blocked_by_spec;
 
-/// A step. It sees the whole state, and what earlier steps of the pass have decided.
+/// One step of the planner. It sees the whole state, and what earlier steps of the same reconcile
+/// have decided.
 type StepFn = fn(&Pass<'_>) -> Step;
 
 const STEPS: &[(StepName, StepFn)] = &[
@@ -69,7 +71,7 @@ const STEPS: &[(StepName, StepFn)] = &[
     (StepName::Rescale, rescale::rescale),
 ];
 
-/// Decides what to do now.
+/// Decides what the operator does in this reconcile.
 ///
 /// The same input gives the same plan. A settled cluster gives an empty plan. While `spec.paused`
 /// is set, only log archiving and the deletion of the cluster or of its backups continue.
@@ -144,8 +146,8 @@ fn record(plan: &mut Plan, step: StepName, decided: Step) {
     plan.wake_at = plan.wake_at.into_iter().chain(decided.wake_at).min();
 }
 
-/// Answers pending REST calls, sends the ring's last backup and restore to the nodes, and reports
-/// typos and problems with stores.
+/// The step that answers pending REST calls for backups and restores. It also tells the nodes about
+/// the ring's last backup and restore, and reports likely typos and problems with stores.
 pub(super) fn answer(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     rest_calls::answer(pass, &mut step);

@@ -26,7 +26,8 @@ use crate::safety;
 use crate::spec::settings::{InvalidSetting, without_values};
 use crate::wait::Wait;
 
-/// Sends documents. An unreachable node gets none, because its current document is unknown.
+/// Sends each node its desired document (its sidecar's configuration), if the node's copy is
+/// outdated. An unreachable node is skipped, because its current document is unknown.
 pub(crate) fn configure(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     step.wait_all(remotes::waits(pass.cluster, pass.observed));
@@ -43,8 +44,8 @@ pub(crate) fn configure(pass: &Pass<'_>) -> Step {
     // Include the nodes of removed racks. They still accept and forward writes, so they must know
     // their peers.
     for node in pass.ring.all() {
-        // A terminating pod gets a document only if it has lost contact with a replica. It needs a
-        // restarted replica's new address to pass on its last writes.
+        // Configure a terminating pod only if it has lost contact with a replica. If that replica
+        // has restarted, the pod needs the replica's new address to pass on its last writes.
         let misses_replica =
             (node.order()).is_some_and(|it| it.unheard_seconds.is_some() || !it.is_in_step());
         let address = node.address().filter(|_| misses_replica);
@@ -63,7 +64,8 @@ pub(crate) fn configure(pass: &Pass<'_>) -> Step {
         };
         if !is_known(pass, node, report) {
             step.wait_all(store_kind::old_sidecar(pass.cluster, report));
-            // The node keeps its document until the new document can be built.
+            // Leave the node's configuration as it is, because something that the new one needs is
+            // still unknown.
             continue;
         }
         let desired = desired(pass, node, report);
@@ -97,14 +99,15 @@ fn remedy_for_refusal(pass: &Pass<'_>, node: &Node<'_>) -> String {
     }
 }
 
-/// Sends documents that differ only in the ring's history. They do not count as a change of the ring.
+/// Sends a node its configuration if only the result of the ring's last backup or restore has
+/// changed. The status does not show this as a change of the ring.
 pub(crate) fn histories(pass: &Pass<'_>, step: &mut Step) {
     for node in pass.ring.all() {
         let (Ok(report), Some(address)) = (&node.report, node.live_address()) else {
             continue;
         };
-        // A cheap check first: in most passes the history is unchanged, and no document has to be
-        // built.
+        // Compare the last backup and restore first, because that is cheap. In most reconciles they
+        // are unchanged, and no configuration has to be built.
         let held = report.desired.as_ref().and_then(|held| held.history);
         if held.is_none_or(|held| held == pass.history) || !is_known(pass, node, report) {
             continue;
@@ -117,8 +120,8 @@ pub(crate) fn histories(pass: &Pass<'_>, step: &mut Step) {
     }
 }
 
-/// Sends documents that differ only in the request for a snapshot. They do not count as a change of
-/// the ring.
+/// Sends a node its configuration if only the request for a backup snapshot has changed. The status
+/// does not show this as a change of the ring.
 pub(crate) fn orders(pass: &Pass<'_>, step: &mut Step) {
     for node in &pass.ring.nodes {
         let (Ok(report), Some(address)) = (&node.report, node.live_address()) else {
@@ -131,8 +134,8 @@ pub(crate) fn orders(pass: &Pass<'_>, step: &mut Step) {
         let held = report.desired.as_ref().map(|held| held.digest.as_str());
         let is_sent = !holds_undigested(report, &desired) || lacks_history(report, &desired);
         let is_current = is_sent || held == Some(&desired.digest());
-        // Do not resend a document with `distrust`, which takes the node out of service: that would
-        // count as another disruption.
+        // Do not resend a configuration that has `distrust`, the instruction to leave service and
+        // resync. Sending it again would count as another disruption.
         let is_leaving = desired.distrust.is_some() && desired.snapshot.is_none();
         if is_current || is_leaving || !only_order_differs(pass, node, &desired, held) {
             continue;
@@ -142,11 +145,13 @@ pub(crate) fn orders(pass: &Pass<'_>, step: &mut Step) {
     }
 }
 
-/// Whether everything is known that a node's document needs.
+/// Whether the operator has everything that it needs to build a node's configuration, and the
+/// node's sidecar can handle that configuration.
 fn is_known(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> bool {
     let access = &pass.ring.access;
-    // A sidecar of an older release would drop the ring map. Its engine would then route by group
-    // ids as if they were tokens.
+    // In a rescaled ring, send nothing to a sidecar of an older release. That sidecar would drop
+    // the ring map, which assigns hash ranges to the nodes. Its engine would then derive the ranges
+    // from the tokens, and route keys to the wrong nodes.
     let takes_map =
         pass.ring.rescale.desired().is_none() || report.has_feature(NodeDesired::FEATURE_RESCALE);
     restore_terms(pass, node, report).is_some()
@@ -157,9 +162,9 @@ fn is_known(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> bool {
         && !access.holds_back(pass.cluster, pass.observed, report)
 }
 
-/// Whether a node has the wanted `quorum_racks`, `order`, `log` and `access`, which the digest does
-/// not cover. A field that the sidecar does not know counts as up to date, to avoid resending it
-/// for ever.
+/// Whether a node has the desired values of `quorum_racks`, `order`, `log` and `access`. They are
+/// compared separately, because the configuration's digest does not cover them. A field that the
+/// sidecar does not know counts as up to date, to avoid resending it for ever.
 fn holds_undigested(report: &NodeReport, desired: &NodeDesired) -> bool {
     let held = report.desired.as_ref();
     let known = held.and_then(|held| held.quorum_racks.as_ref());
@@ -174,16 +179,16 @@ fn holds_undigested(report: &NodeReport, desired: &NodeDesired) -> bool {
             .is_none_or(|log| log == desired.log)
 }
 
-/// Whether a node's document must be resent only to update the last backup and restore. No other
-/// step waits for that. A document with `distrust` is not resent for this, because that counts as a
-/// disruption.
+/// Whether a node's configuration must be resent to update the result of the ring's last backup and
+/// restore. No other planner step waits for that update. A configuration with `distrust` (leave
+/// service and resync) is not resent for this, because that would count as a disruption.
 fn lacks_history(report: &NodeReport, desired: &NodeDesired) -> bool {
     let held = report.desired.as_ref().and_then(|held| held.history);
     held.is_some_and(|held| held != desired.history) && desired.distrust.is_none()
 }
 
-/// Whether a node has its desired document, apart from the request for a snapshot and the archive's
-/// `may_idle`.
+/// Whether a node's configuration, whose digest is `held`, matches `desired` apart from two fields:
+/// the request for a backup snapshot, and `archive.may_idle`.
 fn only_order_differs(
     pass: &Pass<'_>,
     node: &Node<'_>,
@@ -266,8 +271,8 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
         grant,
         distrust,
         hold: terms.hold,
-        // All nodes begin to serve at once, and only after the token record says that the ring
-        // serves.
+        // Tell all nodes of a new ring to serve at the same time, and only after the ConfigMap with
+        // the tokens has recorded that the ring serves.
         serve: warm_up::gate_is_open(pass),
         majority_elsewhere: pass.ring.is_served_elsewhere(cluster, node),
         consistency: cluster.consistency,
@@ -284,8 +289,8 @@ pub(crate) fn desired(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> 
         store,
         health: cluster.health.clone(),
     };
-    // A sidecar of an older release drops these fields. Leave them out, or its document would be
-    // resent in every pass.
+    // Leave out the fields that a sidecar of an older release would drop. Otherwise its
+    // configuration would never match, and would be resent in every reconcile.
     desired.log.is_durable &= report.has_feature(DesiredLog::FEATURE_DURABILITY);
     if !report.has_feature(DesiredLog::FEATURE_DATABASES) {
         desired.log.first_group = None;
@@ -302,8 +307,8 @@ fn leaving_modules(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> Mod
         .without(pass.cluster.spec.modules().iter().collect())
 }
 
-/// The document and the address of a node that is up to date, apart from its instruction to compare
-/// keys.
+/// The desired configuration and the address of a node; `None` unless the node already has that
+/// configuration, apart from the instruction to compare keys.
 pub(crate) fn if_up_to_date<'n>(
     pass: &Pass<'_>,
     node: &'n Node<'_>,
@@ -317,7 +322,8 @@ pub(crate) fn if_up_to_date<'n>(
     (holds && !lacks_history(report, &desired)).then_some((desired, address))
 }
 
-/// The settings that the active restore puts into a node's document. `None` while they are unknown.
+/// The instructions that a running restore adds to a node's configuration. `None` while they are
+/// unknown.
 fn restore_terms(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> Option<Terms> {
     let view = restore::RestoreView {
         cluster: pass.cluster,
@@ -331,14 +337,15 @@ fn restore_terms(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport) -> Optio
     restore::terms(&view, node, report)
 }
 
-/// Whether a node is reachable and has the document that it should have.
+/// Whether a node is reachable and has its desired configuration.
 pub(crate) fn holds_desired(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     node.heard().is_some_and(|report| {
         is_known(pass, node, report) && holds(pass, node, report, &desired(pass, node, report))
     })
 }
 
-/// Whether a node has this document, apart from the request for a snapshot.
+/// Whether a node already has the configuration `desired`, apart from the request for a backup
+/// snapshot.
 fn holds(pass: &Pass<'_>, node: &Node<'_>, report: &NodeReport, desired: &NodeDesired) -> bool {
     let held = report.desired.as_ref().map(|held| held.digest.as_str());
     let holds = held == Some(&desired.digest()) || only_order_differs(pass, node, desired, held);
@@ -415,8 +422,9 @@ mod tests {
             let held = &life.desired.as_ref().expect("it has one").engine.settings;
             assert!(held.keys().eq(["hash_tag"]), "{held:?}");
         }
-        // Another engine may accept a value that ours rejects. But an unknown key is still refused,
-        // because sidecars do not write it.
+        // With another engine image, values are not checked, because that engine may accept a value
+        // that ours rejects. An unknown key is still refused, because sidecars do not write it to
+        // the engine's configuration file.
         world.defaults.engine_image = "netflix:1".to_owned();
         let told = world.waits().into_iter().filter_map(|wait| match wait {
             Wait::SettingRefused { message } => Some(message),
@@ -449,7 +457,8 @@ mod tests {
         assert!(message.contains("kubectl delete pod ring-a-0"), "{message}");
     }
 
-    /// The cluster is deleted with `--cascade=orphan` and applied again.
+    /// Tests that a cluster takes over its pods after it is deleted with `--cascade=orphan` and
+    /// applied again.
     #[test]
     fn a_cluster_made_again_around_its_pods_takes_them_over() {
         let mut world = FakeCluster::settled(3, 2);
@@ -458,8 +467,8 @@ mod tests {
         let pods = world.uids();
         let meta = &mut world.resource.metadata;
         meta.uid = Some("cluster-uid-2".to_owned());
-        // The generation starts at 1 again, which must not be mistaken for a stale view of the
-        // spec.
+        // The new resource's generation starts at 1 again. The operator must not mistake that for a
+        // stale view of the spec.
         meta.generation = Some(1);
         let made = jiff::SignedDuration::from_hours(1);
         let made = world.now.checked_add(made).expect("in range");
@@ -539,7 +548,8 @@ mod tests {
         assert_eq!(world.plan().actions, []);
         let reasons = world.reasons();
         assert!(reasons.iter().all(|r| *r == "NewerDocument"), "{reasons:?}");
-        // Deleting the cluster takes precedence over these waits.
+        // Once the cluster is being deleted, the operator must stop waiting with the reason
+        // `NewerDocument`.
         let now = k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(world.now);
         world.resource.metadata.deletion_timestamp = Some(now);
         assert!(!world.reasons().contains(&"NewerDocument"));

@@ -11,10 +11,11 @@ use crate::capabilities::restore::{self, Phases};
 use crate::reason;
 use crate::turns::{backups, restores};
 
-/// How long a new object waits for its cluster: tools apply objects in any order.
+/// How long a new backup or restore waits for its DynomiteCluster to be created. Tools apply
+/// objects in any order.
 const CLUSTER_GRACE_PERIOD: SignedDuration = SignedDuration::from_mins(5);
 
-/// The decision about a backup or a restore without a cluster.
+/// What to do with a backup or a restore whose DynomiteCluster does not exist.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Orphaned<Status> {
     Stays,
@@ -24,7 +25,8 @@ pub enum Orphaned<Status> {
     Fails(Status),
 }
 
-/// Decides about a backup without a cluster. A finished or imported backup is left alone.
+/// Decides what to do with a backup whose DynomiteCluster does not exist. A finished or imported
+/// backup is left alone.
 pub fn orphaned_backup(object: &DynomiteBackup, now: Timestamp) -> Orphaned<DynomiteBackupStatus> {
     if !backups::is_being_made(object) {
         return Orphaned::Stays;

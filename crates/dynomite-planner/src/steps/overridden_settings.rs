@@ -1,4 +1,5 @@
-//! The finding for store settings that are accepted, but are overridden or have no effect.
+//! Reports in a node's status the store settings that are accepted, but are overridden or have no
+//! effect.
 
 use dynomite_api::settings::{EffectiveSettings, FEATURE_CLIENT_LIMITS};
 use dynomite_protocol::store::lifted_limits::{ClientLimits, DEFAULT_CLIENTS};
@@ -10,12 +11,12 @@ use crate::spec::Cluster;
 use crate::spec::settings::runs_our_engine;
 use crate::wait::Notice;
 
-/// The most settings that one finding explains. It is limited because each node's status repeats
-/// the finding.
+/// The maximum number of settings that the notice explains. It is limited because each node's
+/// status repeats the notice.
 const EXPLAINED: usize = 8;
 
-/// The finding for a node's overridden settings. It does not affect readiness, because older
-/// releases accepted these settings.
+/// The notice that lists a node's overridden settings. It does not affect the ring's readiness,
+/// because older releases accepted these settings.
 pub(crate) fn override_notice(
     cluster: &Cluster,
     ring: &Ring<'_>,
@@ -68,7 +69,7 @@ mod tests {
     use crate::fake_cluster::{FakeCluster, resource};
     use crate::observed::Seen;
 
-    /// A ring with 42 MB of `maxmemory` that gets these settings while it serves.
+    /// Creates a serving ring with 42 MB of `maxmemory`, and then gives it these store settings.
     fn ring_with(settings: Value) -> FakeCluster {
         let mut resource = resource(3, 1);
         resource.spec.store.resources =

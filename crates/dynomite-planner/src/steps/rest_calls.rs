@@ -1,5 +1,6 @@
-//! Answers calls to the legacy REST API (that of Dynomite-manager) that request a backup or a
-//! restore.
+//! Answers REST calls that request a backup or a restore. A sidecar receives such a call, and
+//! passes it to the operator in its report. The API is that of Dynomite-manager, Netflix's original
+//! sidecar.
 //!
 //! ```text
 //!  a node reports a call
@@ -8,9 +9,9 @@
 //!    └▶ the call is refused ──────────────────────────────────────────────────────▶ answer the node
 //! ```
 //!
-//! An object carries the id of its call, so a repeated call maps to the same object, even after a
-//! restart of the operator. A node forgets a call when the caller has disconnected or has its
-//! answer.
+//! Each `DynomiteBackup` or `DynomiteRestore` is annotated with the ID of the call that requested it.
+//! So a call that is reported again maps to the same object, even after a restart of the operator.
+//! A node stops reporting a call when the caller has disconnected or has its answer.
 
 use dynomite_api::annotations::ANNOTATION_CALL;
 use dynomite_api::contract::{Call, CallAnswer, CallOutcome, CallRequest};
@@ -29,7 +30,7 @@ use crate::spec::Cluster;
 use crate::turns::backups::is_taken;
 
 enum Reply {
-    /// Create the object, and answer in a later pass.
+    /// Create the backup or restore, and answer the call in a later reconcile.
     Make(Action),
     There {
         object: &'static str,
@@ -38,7 +39,7 @@ enum Reply {
     Refused(String),
 }
 
-/// Answers the pending calls that the nodes report, oldest first.
+/// Answers the pending REST calls that the nodes report, oldest first.
 pub(crate) fn answer(pass: &Pass<'_>, step: &mut Step) {
     let (cluster, observed, ring) = (pass.cluster, pass.observed, pass.ring);
     let mut made = false;
@@ -57,8 +58,8 @@ pub(crate) fn answer(pass: &Pass<'_>, step: &mut Step) {
             CallRequest::Restore { from } => on_restore_call(cluster, observed, call, from),
         };
         match reply {
-            // Create at most one object in each pass, because the same object may satisfy the next
-            // call too.
+            // Create at most one backup or restore in each reconcile, because the same object may
+            // satisfy the next call too.
             Reply::Make(_) if made => {}
             Reply::Make(action) => {
                 step.act(action, "a REST call requests it");
@@ -85,8 +86,8 @@ pub(crate) fn answer(pass: &Pass<'_>, step: &mut Step) {
     }
 }
 
-/// Whether a call for a restore is still unanswered. No restore begins meanwhile: if it finished
-/// before the answer, the call would start it again.
+/// Whether a REST call for a restore is still unanswered. No restore begins meanwhile. If the
+/// restore finished before the call was answered, the call would start it again.
 pub(crate) fn asks_for_restore(ring: &Ring<'_>) -> bool {
     waiting(ring).any(|(_, call)| matches!(call.request, CallRequest::Restore { .. }))
 }
@@ -127,8 +128,9 @@ fn say(node: &Node<'_>, call: &Call, outcome: CallOutcome, step: &mut Step) {
     step.act(answer, "the caller waits for the answer");
 }
 
-/// Handles a REST call for a backup. A call without a name joins the running backup of an earlier call:
-/// scripts for Dynomite-manager call every node of a ring in turn.
+/// Handles a REST call for a backup. A call without a name joins the running backup of an earlier
+/// call. That is because scripts for Netflix's original sidecar call every node of a ring in turn,
+/// and should cause only one backup.
 fn on_backup_call(pass: &Pass<'_>, call: &Call, name: Option<&str>) -> Reply {
     let (cluster, observed, ring) = (pass.cluster, pass.observed, pass.ring);
     let there = |name: &str| Reply::There {

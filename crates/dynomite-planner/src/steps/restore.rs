@@ -1,7 +1,8 @@
-//! The restore step: advances the active restore, queues the others, and removes the finalizers of
-//! finished restores.
+//! The planner step for restores. It advances the active restore, queues the others, and removes
+//! the finalizers of finished restores.
 //!
-//! `node_documents` reads the status and sends the instructions to the nodes.
+//! This step only writes the restore's status. The module `node_documents` reads that status and
+//! sends the instructions to the nodes.
 
 use dynomite_api::crd::{DynomiteRestore, DynomiteRestoreStatus, RestorePhase};
 use kube::ResourceExt;
@@ -52,8 +53,8 @@ pub(super) fn restore(pass: &Pass<'_>) -> Step {
     let Some(active) = pass.underway.restore() else {
         return step;
     };
-    // Do not begin while the annotation or REST call is still pending. If the restore finished
-    // first, the request would start it again.
+    // Do not begin while the annotation or REST call that requested a restore is still pending. If
+    // the restore finished first, that request would start it again.
     let asked = pass.cluster.restore_asked.is_some() || rest_calls::asks_for_restore(pass.ring);
     if asked && restores::phase(active) == RestorePhase::Pending {
         return step;
@@ -102,7 +103,7 @@ pub(super) fn restore(pass: &Pass<'_>) -> Step {
     step
 }
 
-/// Writes a status, with the Event for a new phase.
+/// Writes a restore's status, and emits an Event if the restore has entered a new phase.
 pub(super) fn write(
     step: &mut Step,
     restore: &DynomiteRestore,

@@ -8,8 +8,9 @@ use crate::reason;
 use crate::ring::{Node, Ring, home, rejection, releases};
 use crate::wait::Notice;
 
-/// The most warnings that also become Events. One fault may hit every follower of a large ring, and
-/// the operator remembers only a limited number of Events to avoid repeating them.
+/// The maximum number of warnings that are also emitted as Events. One fault may hit every follower
+/// of a large ring. The operator avoids repeating an Event by remembering it, and can remember only
+/// a limited number.
 const EVENTS_MAX: usize = 8;
 
 pub(crate) fn report(pass: &Pass<'_>, step: &mut Step) {
@@ -26,8 +27,9 @@ pub(crate) fn report(pass: &Pass<'_>, step: &mut Step) {
     }
 }
 
-/// The notice for a follower whose store has rejected writes of its leader. The counts are only in
-/// the metrics, because each changed message would be another Event.
+/// The notice for a follower whose store has rejected writes of its leader. The message leaves out
+/// the number of rejections, because each changed message would be another Event. The metrics have
+/// that number.
 fn rejected(ring: &Ring<'_>, node: &Node<'_>) -> Option<Notice> {
     let seen = node.rejections()?;
     let cost = match (seen.repaired, seen.copied) {

@@ -1,7 +1,8 @@
-//! Decides which steps are skipped: all of them in a paused ring, and some while a restore runs.
+//! Decides which planner steps are skipped: all of them in a paused ring, and some while a restore
+//! runs.
 //!
-//! Also handles backups and restores while their own steps are skipped. Deletions still proceed.
-//! New objects report why they wait, and fail after an hour.
+//! Also handles backups and restores while their own steps are skipped. Deleted backups are still
+//! cleaned up. New backups and restores report why they wait, and fail after an hour.
 
 use dynomite_api::crd::{DynomiteBackup, DynomiteRestore, RestorePhase};
 use jiff::{SignedDuration, Timestamp};
@@ -16,18 +17,20 @@ use crate::reason;
 use crate::spec::Cluster;
 use crate::turns::{backups, restore_mark};
 
-/// How long a backup or a restore waits for a blocked ring.
+/// How long a new backup or restore waits before it fails, if the ring is paused or otherwise
+/// blocked.
 const BLOCKED_RING_TIMEOUT: SignedDuration = SignedDuration::from_hours(1);
 
-/// Whether all steps are skipped. A paused ring is neither changed nor repaired, but it can be
-/// deleted.
+/// Whether all planner steps are skipped, because the ring is paused. A paused ring is neither
+/// changed nor repaired, but it can be deleted.
 pub(super) fn is_left_alone(cluster: &Cluster) -> bool {
     cluster.paused() && !cluster.deleting
 }
 
-/// Whether a step is skipped during this phase of a restore. While the ring's data is replaced, no
-/// other step may take nodes out of service or decide which data is valid. Until the phase Holding,
-/// lost nodes are still replaced, because the restore may be waiting for them.
+/// Whether a planner step is skipped during this phase of a restore. While the ring's data is
+/// replaced, no other step may take nodes out of service or decide which data is valid. Lost nodes
+/// are still replaced before the phase `Holding`, in which the ring stops serving, because the
+/// restore may be waiting for them.
 pub(super) fn yields_to_restore(step: StepName, phase: RestorePhase) -> bool {
     match step {
         StepName::WarmUp | StepName::Replace => phase >= RestorePhase::Holding,
@@ -40,7 +43,8 @@ pub(super) fn yields_to_restore(step: StepName, phase: RestorePhase) -> bool {
     }
 }
 
-/// The status writes for a cluster with an invalid spec.
+/// The status updates that tell new backups and restores that they are blocked, because their
+/// cluster's spec is invalid.
 pub fn blocked_by_spec<'a>(
     backups: impl Iterator<Item = &'a DynomiteBackup>,
     restores: impl Iterator<Item = &'a DynomiteRestore>,
@@ -51,8 +55,8 @@ pub fn blocked_by_spec<'a>(
     actions.map(|(action, _)| action).collect()
 }
 
-/// Marks new backups and restores as blocked, and fails them after `BLOCKED_RING_TIMEOUT`. Runs when the ring is
-/// paused, or an earlier step has stopped the pass.
+/// Marks new backups and restores as blocked, and fails them after `BLOCKED_RING_TIMEOUT`. Runs
+/// when the ring is paused, or when an earlier planner step has stopped the reconcile.
 pub(super) fn block<'a>(
     backups: impl Iterator<Item = &'a DynomiteBackup>,
     restores: impl Iterator<Item = &'a DynomiteRestore>,
@@ -83,9 +87,10 @@ pub(super) fn block<'a>(
     step
 }
 
-/// Replaces the backup step while a restore runs. Backups queue without a timeout, unless the
-/// restore waits for an administrator. In that case, schedules still create backups, which then
-/// fail, so that the missing backups are noticed.
+/// Runs in place of the backup step while a restore runs. New backups normally wait for the restore
+/// without a timeout. But if the restore is waiting for an administrator, schedules still create
+/// backups, and those backups time out and fail. That way somebody notices that backups are
+/// missing.
 pub(super) fn behind_restore(view: &BackupView<'_>, active: &DynomiteRestore) -> Step {
     let (observed, now) = (view.observed, view.now);
     let name = active.metadata.name.as_deref().unwrap_or_default();
@@ -107,7 +112,8 @@ pub(super) fn behind_restore(view: &BackupView<'_>, active: &DynomiteRestore) ->
     step
 }
 
-/// Starts the timer unless it is running. Returns the failure message once the limit has passed.
+/// Sets `since` to the start of the wait, unless it is already set. Returns a failure message once
+/// the backup or restore has waited longer than `BLOCKED_RING_TIMEOUT`.
 fn overdue(since: &mut Option<Time>, why: &str, now: Timestamp) -> Option<String> {
     let waited = now.duration_since(wait_start(since, now));
     let minutes = BLOCKED_RING_TIMEOUT.as_mins();
@@ -116,8 +122,8 @@ fn overdue(since: &mut Option<Time>, why: &str, now: Timestamp) -> Option<String
     })
 }
 
-/// Handles deleted backups. A user, or the deletion of a namespace, is waiting for that, so neither
-/// `spec.paused` nor a restore delays it.
+/// Cleans up the backups that are being deleted. Neither `spec.paused` nor a restore delays this,
+/// because a user or the deletion of a namespace is waiting for it.
 pub(super) fn deletions(view: &BackupView<'_>) -> Step {
     let mut step = Step::default();
     let leaves = |backup: &&DynomiteBackup| backup.metadata.deletion_timestamp.is_some();
@@ -130,7 +136,8 @@ pub(super) fn deletions(view: &BackupView<'_>) -> Step {
     step
 }
 
-/// Writes the reason that has stopped the pass into the statuses of new backups and restores.
+/// Tells new backups and restores, in their statuses, why the reconcile has stopped before it
+/// reached them.
 pub(super) fn tell_last_wait(plan: &mut Plan, observed: &Observed, now: Timestamp) {
     let why = plan.waits.last().map(|waiting| waiting.wait.message());
     let (backups, restores) = (observed.backups.values(), observed.restores.values());

@@ -1,5 +1,5 @@
-//! Reports typos that admission does not catch. Each gets a message with the correct form, and no
-//! typo stops the operator from repairing the ring.
+//! Reports typos in the spec and in annotations that the API server does not reject. Each gets a
+//! message with the correct form. No typo stops the operator from repairing the ring.
 
 use std::sync::LazyLock;
 
@@ -86,7 +86,8 @@ fn floating_tag(cluster: &Cluster) -> Option<Notice> {
     })
 }
 
-/// An annotation of ours that is misspelled, or on the wrong kind of object.
+/// A message if `key` is one of the operator's annotations, but is misspelled or set on the wrong
+/// kind of object.
 fn wrong_key(key: &str, kind: &str, object: &str) -> Option<String> {
     fn letters(key: &str) -> String {
         let letters = key.to_ascii_lowercase().replace(['-', '_'], "");
@@ -135,8 +136,8 @@ fn wrong_autoscaler(cluster: &Cluster) -> Option<String> {
     })
 }
 
-/// Checks that the annotation that approves an upgrade contains an image. The image of an earlier
-/// upgrade does not count as a typo.
+/// Checks that the value of the annotation that approves an upgrade is an image name. An image that
+/// was approved for an earlier upgrade does not count as a typo.
 fn wrong_approval(cluster: &Cluster) -> Option<String> {
     let value = cluster.approved_image.as_ref()?;
     let image = &cluster.defaults.sidecar_image;
@@ -149,8 +150,8 @@ fn wrong_approval(cluster: &Cluster) -> Option<String> {
     })
 }
 
-/// Checks the annotations on a node's pod. They discard data, so a value that is nearly right is
-/// reported and never acted on.
+/// Checks the annotations on a node's pod. These annotations tell the operator to discard data. So
+/// the operator only reports a value that is nearly right, and never acts on it.
 fn on_pod(cluster: &Cluster, node: &Node<'_>) -> Vec<String> {
     let (name, uid, namespace) = (&node.name, node.pod_uid(), &cluster.id.namespace);
     let annotations = node.pod.and_then(|pod| pod.metadata.annotations.as_ref());
@@ -177,8 +178,8 @@ fn shown(value: &str) -> String {
     without_url_secrets(value).chars().take(SHOWN).collect()
 }
 
-/// Sizes that are missing their unit or have the wrong one. Admission accepts them in a new ring,
-/// because the ring still runs with them.
+/// Messages about memory and volume sizes that lack their unit or have the wrong one. The API
+/// server accepts such sizes in a new ring, because the ring still runs with them.
 fn tiny_amounts(cluster: &Cluster) -> impl Iterator<Item = String> {
     let spec = &cluster.spec;
     let containers = [

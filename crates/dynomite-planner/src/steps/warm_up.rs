@@ -1,8 +1,8 @@
-//! The warm-up step: reports what each node waits for, and opens the serve gate, which lets a new
-//! ring begin to serve.
+//! The planner step for warm-ups. It reports why each unready node is not ready. It also decides
+//! when a new ring begins to serve, which the code calls opening the "serve gate".
 //!
-//! This step starts no copy. `node_documents::desired` gives each node its donors and the earliest
-//! time to begin, and the node starts the copy itself.
+//! This step does not start a warm-up. `node_documents::desired` gives each node its donors and the
+//! earliest time to begin, and the node then starts copying by itself.
 
 use dynomite_api::contract::{NodePhase, OrderFacts};
 
@@ -17,13 +17,15 @@ use crate::spec::settings;
 use crate::wait::{Notice, Wait};
 use crate::{objects, reason};
 
-/// Opens the serve gate when the ring is ready, and reports what every node waits for.
+/// Reports why nodes are not ready, and lets a new ring begin to serve once enough of its nodes
+/// have started.
 pub(crate) fn warm_up(pass: &Pass<'_>) -> Step {
     let mut step = Step::default();
     for node in &pass.ring.nodes {
         progress(pass, node, &mut step);
     }
-    // A new ring that is being restored from a backup begins to serve only after the restore.
+    // While a new ring is being restored from a backup, do not let it serve. It begins to serve
+    // only after the restore.
     let restored = pass.underway.restore_at_nodes().is_some();
     if pass.ring.served_since.is_none() && !restored {
         gate(pass, &mut step);
@@ -33,7 +35,8 @@ pub(crate) fn warm_up(pass: &Pass<'_>) -> Step {
     step
 }
 
-/// Reports why a node is not ready, unless it only waits for the serve gate.
+/// Reports why a node is not ready. Reports nothing for a node that only waits for its new ring to
+/// begin serving.
 pub(crate) fn progress(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
     if let Some(blocker) = node.external_cause() {
         step.wait(Wait::Blocked {
@@ -46,8 +49,8 @@ pub(crate) fn progress(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
     }
     let name = node.name.clone();
     let Ok(report) = &node.report else {
-        // `node_documents` reports an unreachable pod, but not one that is terminating or has no
-        // address.
+        // Report only a pod that is terminating or has no address. The module `node_documents`
+        // reports every other unreachable pod.
         if node.live_address().is_none() {
             step.wait(Wait::Starting {
                 node: name,
@@ -101,9 +104,10 @@ pub(crate) fn progress(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
     }
 }
 
-/// Opens the serve gate when all nodes are ready for it, or when enough racks are and the others
-/// are blocked or late. No node may still hold a bootstrap grant, because that node could start
-/// empty after the others have accepted writes.
+/// Lets a new ring begin to serve. That happens when all nodes have started, or when enough racks
+/// have and the other nodes are blocked or late. No node may still have the operator's permission
+/// to start with an empty store. Such a node could start empty after the others have accepted
+/// writes.
 pub(crate) fn gate(pass: &Pass<'_>, step: &mut Step) {
     let ring = pass.ring;
     let missing: Vec<&Node<'_>> = ring
@@ -155,9 +159,10 @@ pub(crate) fn gate(pass: &Pass<'_>, step: &mut Step) {
     step.act(event, "the ring begins to serve");
 }
 
-/// Whether a node has not yet followed a first leader, although all replicas of its token have
-/// started leader-based replication. Such a node has no log history. If the other replicas crashed
-/// later, they would mistake its empty store for the result of a recovery, and copy it.
+/// Whether a node of a new ring has yet to follow its first leader, although all replicas of its
+/// token have started leader-based replication. The ring must not serve until it has. Such a node
+/// has no log history. If the other replicas crashed later, they would mistake its empty store for
+/// the result of a recovery, and copy it.
 fn misses_first_election(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     let has_begun = |it: &Node<'_>| it.waits_for_gate() && it.order().is_some();
     let lacks_history =
@@ -167,9 +172,9 @@ fn misses_first_election(pass: &Pass<'_>, node: &Node<'_>) -> bool {
         && pass.ring.replicas(node.token).all(has_begun)
 }
 
-/// Whether a node may still hold a bootstrap grant, which lets it start empty. A pod without an
-/// address never got a document, and a terminating pod will not use it. An unreachable pod may hold
-/// the grant.
+/// Whether a node may still have the operator's permission to start with an empty store, from an
+/// earlier configuration. A pod without an address never got a configuration, and a terminating pod
+/// will not use the permission. An unreachable pod is assumed to have it.
 fn may_begin_empty(pass: &Pass<'_>, node: &Node<'_>) -> bool {
     if node.live_address().is_none() {
         return false;

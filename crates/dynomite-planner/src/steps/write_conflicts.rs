@@ -25,7 +25,7 @@ pub(crate) fn notices(ring: &Ring<'_>) -> Vec<Notice> {
             notices.push(Notice::informs(reason::CLOCK_DIFFERS, message).about(name));
         }
         if facts.conflicts > 0 && facts.losses.is_none() {
-            // This is not a finding about the node, because nothing is wrong with the node.
+            // Do not attach this notice to the node, because nothing is wrong with the node.
             let message = format!(
                 "both sides of a partition wrote {} keys of token {} at DC_ONE, and the values of node {name} were kept: write at DC_QUORUM if no acknowledged write may be lost",
                 facts.conflicts, node.token

@@ -1,4 +1,4 @@
-//! A message names the real cause, or says that the cause is unknown.
+//! Tests that status messages give the real cause of a problem, or say that the cause is unknown.
 
 use dynomite_api::contract::{FINDING_WRITES_MISSED, Finding};
 use dynomite_api::crd::{DynomiteClusterStatus, NodeStatus};
@@ -12,7 +12,8 @@ use crate::observed::{KubernetesNode, Seen};
 use crate::ring::missed_writes::Behind;
 use crate::status::{self, Outcome};
 
-/// The status in the first moment of a disturbance, while all grace periods run.
+/// The status in the first moment of a fault, before any grace period for hiding short faults has
+/// ended.
 fn first_status(world: &FakeCluster) -> DynomiteClusterStatus {
     let (plan, mut outcome) = (world.plan(), Outcome::default());
     let (seen, previous) = (&world.observed, world.resource.status.as_ref());
@@ -35,7 +36,7 @@ fn findings(world: &FakeCluster) -> Vec<String> {
         .collect()
 }
 
-/// A ring with an unreachable pod on `node3`.
+/// A ring with an unreachable pod that has this pod status, on the Kubernetes node `node3`.
 fn with_pod_status(status: Value) -> FakeCluster {
     let mut world = FakeCluster::settled(3, 1);
     let reports = &mut world.observed.reports;
@@ -91,7 +92,8 @@ fn a_machine_that_is_off_is_named_also_after_its_pod_is_evicted() {
 #[test]
 fn the_warning_of_a_pod_that_does_not_start_is_shown_and_decides_nothing() {
     const WARNING: &str = "FailedMount: wrong fs type";
-    // After a reboot, the pod's status may keep the earlier address.
+    // Also test a pod that has an IP address but no sandbox. After a reboot, the pod's status may
+    // keep the earlier address.
     let no_sandbox = json!([{"type": "PodReadyToStartContainers", "status": "False"}]);
     for status in [
         json!({}),

@@ -1,4 +1,5 @@
-//! After any chain of changes, a ring equals a new ring with the final spec.
+//! Tests that after any sequence of spec changes, a ring equals a new ring that was created with
+//! the final spec.
 
 use std::collections::BTreeMap;
 
@@ -92,8 +93,8 @@ fn declared(world: &FakeCluster) -> BTreeMap<String, Value> {
         "PodDisruptionBudget",
         &observed.pod_disruption_budgets,
     );
-    // The record keeps the tokens of removed nodes in case they return, so compare only the live
-    // nodes.
+    // Compare only the tokens of the existing nodes. The ConfigMap also keeps the tokens of removed
+    // nodes, in case they return.
     let record = &observed.config_maps["ring-tokens"].data;
     let tokens = record.as_ref().map(|data| data["tokens.json"].as_str());
     let tokens: Value = serde_json::from_str(tokens.unwrap_or_default()).expect("the record");
@@ -107,7 +108,7 @@ fn declared(world: &FakeCluster) -> BTreeMap<String, Value> {
             .as_ref()
             .expect("a settled node has its document");
         let mut desired = serde_json::to_value(desired).expect("a document is JSON");
-        // Counters and pod UIDs differ between rings.
+        // Leave counters and pod UIDs out of the comparison, because they differ between rings.
         for own in ["generation", "clusterGeneration", "donors"] {
             desired.as_object_mut().expect("an object").remove(own);
         }
@@ -142,7 +143,8 @@ proptest! {
         world.settle();
         let mut fresh = FakeCluster::new(resource(3, 1));
         fresh.resource.spec = world.resource.spec.clone();
-        // A ring that begins with other datacenters would get no hash tag.
+        // Give the new ring the hash tag that the changed ring has. A ring that is created with
+        // remote datacenters would otherwise get none.
         let hash_tag = Some("{}".to_owned());
         fresh.resource.status.get_or_insert_default().hash_tag = hash_tag;
         fresh.settle();

@@ -1,5 +1,5 @@
-//! Tests of rings with `durability: Disk`: what is refused, when the guarantee holds, and which
-//! writes are never discarded.
+//! Tests rings with `durability: Disk`. Checks what the operator refuses, when it reports that
+//! writes are durable, and which writes it never discards.
 
 use dynomite_api::annotations::ANNOTATION_REPLACE;
 use dynomite_api::contract::{

@@ -1,7 +1,7 @@
-//! Changes every field of the schema on a serving ring, and checks that the change has an effect.
+//! Tests that a change of each field of the spec has the expected effect on a serving ring.
 //!
-//! The fields come from the generated schema, and the values from the examples that are also tested
-//! against the API server. So a new field fails this test until it is classified.
+//! The fields come from the generated CRD schema. The values come from the examples that are also
+//! tested against the API server. So a new field fails this test until `TABLE` lists its effect.
 
 use std::collections::BTreeSet;
 
@@ -20,15 +20,17 @@ const EXAMPLES: [&str; 2] = [
     include_str!("../../../../tests/e2e/tests/cluster/api/every-field-2.yaml"),
 ];
 
-/// Fields that refer to each other, and must change together.
+/// The part of the spec whose fields refer to each other, and which the test must therefore change
+/// as a whole.
 const TOGETHER: &str = "remoteDatacenters";
 
-/// The effect of a change.
+/// How a change of a spec field takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Comes {
     /// Pods are replaced or resized, one at a time.
     ToPods,
-    /// The change reaches the nodes in a desired document, without a restart.
+    /// The change reaches the nodes in the configuration that the operator sends, without a
+    /// restart.
     Live,
     /// Objects other than pods change.
     Objects,
@@ -42,8 +44,8 @@ enum Comes {
 const TABLE: &[(&str, Comes)] = &[
     ("clusterDomain", Live),
     ("datacenter", Refused("datacenter cannot be changed")),
-    // The example lists tokens, which would have to change with the size. The tests of `rescale`
-    // cover size changes.
+    // This change is refused, because the example lists its tokens, and they would have to change
+    // with the size. The tests of `rescale` cover size changes.
     ("nodesPerRack", Refused("one token for each node")),
     ("rescale", Later),
     ("racks[].name", Live),
@@ -73,7 +75,7 @@ const TABLE: &[(&str, Comes)] = &[
         Refused("service.loadBalancerClass cannot be changed"),
     ),
     ("service", Objects),
-    // It changes only the link Secret.
+    // This field changes only the Secret that other datacenters use to connect.
     ("gateway.address", Later),
     ("gateway", Objects),
     ("mesh", ToPods),
@@ -102,8 +104,8 @@ const TABLE: &[(&str, Comes)] = &[
     ("maintenanceWindows", Later),
 ];
 
-/// The fields of `backup` that the next backup reads. They are named one by one, so that a new
-/// field that pods need cannot pass unnoticed.
+/// The fields of `spec.backup` that take effect with the next backup. They are listed one by one,
+/// so that a new field cannot pass the test unnoticed if it also needs a change to the pods.
 const BACKUP_LATER: &str = "
     bandwidthLimit compression parallelism preferredRack source suspend verify.interval
     scratchVolume.className
@@ -150,7 +152,8 @@ fn leaves(schema: &Value, path: &str, into: &mut BTreeSet<String>) {
     }
 }
 
-/// Puts the value that `from` has at a path into `into`, in the first place that has the path.
+/// Copies the value at `path` from `from` into `into`. In a list, only the first element that has
+/// the path is changed.
 fn exchange(into: &mut Value, from: &Value, path: &str) -> bool {
     let Some((first, rest)) = path.split_once(['.', '[']) else {
         let (Some(old), Some(new)) = (into.get_mut(path), from.get(path)) else {
@@ -178,7 +181,8 @@ fn exchange(into: &mut Value, from: &Value, path: &str) -> bool {
     pairs.any(|(into, from)| exchange(into, from, rest))
 }
 
-/// A desired document without its counters.
+/// A node's configuration with its generation numbers set to zero, so that two configurations can
+/// be compared.
 fn told(desired: &NodeDesired) -> NodeDesired {
     NodeDesired {
         generation: 0,
@@ -258,13 +262,15 @@ fn put_sources(world: &mut FakeCluster, spec: DynomiteClusterSpec) {
 fn every_field_that_is_changed_arrives_or_is_refused() {
     let [one, other] = EXAMPLES.map(|text| {
         let mut example: Value = serde_yaml::from_str(text).expect("an example");
-        // Nodes get no documents until a remote datacenter with `describe` has answered.
+        // Remove the remote datacenters that have a `describe` URL. Until that URL has answered,
+        // the operator would send the nodes no configuration.
         let remotes = example["spec"][TOGETHER].as_array_mut().expect("a list");
         remotes.retain(|remote| remote["describe"].is_null());
         example["spec"].take()
     });
     let mut base = one;
-    // A ring would wait for its first backup or for a window, or stay stopped or paused.
+    // Remove the fields that would keep the ring from serving or changing. It would wait for a
+    // restore or a maintenance window, or stay hibernated or paused.
     let fields = base.as_object_mut().expect("a map");
     fields.remove("bootstrap");
     fields.remove("hibernated");
@@ -311,7 +317,8 @@ fn every_field_that_is_changed_arrives_or_is_refused() {
             path
         };
         if !exchange(&mut changed, &other, part) {
-            // The field has a single value, or other fields exclude it.
+            // Skip a field that cannot be changed here, because it has only one possible value, or
+            // other fields exclude it.
             continue;
         }
         let seen = comes(&world, spec(&changed)).unwrap_or(Later);

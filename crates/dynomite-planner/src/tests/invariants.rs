@@ -1,4 +1,4 @@
-//! Property tests: invariants of the planner under random faults.
+//! Tests with proptest that the planner keeps its invariants under random faults.
 
 use proptest::prelude::*;
 
@@ -17,7 +17,7 @@ enum Happens {
     Unmute,
     /// A setting that needs a restart is changed.
     Change(u8),
-    /// The operator runs a pass.
+    /// The operator runs one reconcile.
     Pass,
     /// The operator plans, executes only some of the actions, and is killed.
     Crash(usize),
@@ -68,7 +68,7 @@ fn let_happen(world: &mut FakeCluster, event: Happens) {
     }
 }
 
-/// Checks the invariants of one moment.
+/// Asserts the invariants for the ring's current state, and returns the plan for that state.
 fn invariants(world: &FakeCluster) -> Plan {
     let cluster = world.cluster();
     let ring = Ring::new(&cluster, &world.observed);
@@ -89,7 +89,7 @@ fn invariants(world: &FakeCluster) -> Plan {
     plan
 }
 
-/// Ends all faults, and runs passes until the ring has settled.
+/// Ends all faults, and reconciles until the ring has settled.
 fn heal(world: &mut FakeCluster) -> Plan {
     world.mute.clear();
     world.tick();
@@ -121,7 +121,8 @@ proptest! {
         heal(&mut world);
         let next = world.pass();
         prop_assert!(next.actions.is_empty(), "{:?}", summary(&next));
-        // A pass without a change writes no status either, however late it is.
+        // A further reconcile of the settled ring must not change the status either, however much
+        // time has passed.
         let settled = world.resource.status.clone();
         world.pass();
         prop_assert_eq!(&settled, &world.resource.status);

@@ -1,5 +1,5 @@
-//! Tests of complete passes in which a repair copy, a roll or a rack's removal could destroy the
-//! last copy of a write.
+//! Tests that the operator does not destroy the last copy of a write by a full resync, a rolling
+//! restart or the removal of a rack. The tests run complete reconciles.
 
 use dynomite_api::annotations::ANNOTATION_REPLACE;
 use dynomite_api::contract::{
@@ -36,7 +36,8 @@ fn receives(world: &mut FakeCluster, node: &str, coordinator: &str, source: Sour
         .source_mut(coordinator) = source;
 }
 
-/// A classical ring at quorum. Each node has 20 writes, except those of its gap.
+/// A leaderless ring at quorum consistency, with one rack for each entry of `gaps`. Each node has
+/// received 20 writes, except for the range of sequence numbers in its gap.
 fn with_gaps(gaps: &[(u64, u64)]) -> FakeCluster {
     let mut world = FakeCluster::settled(gaps.len(), 1);
     for (node, gap) in world.lives.clone().keys().zip(gaps) {
@@ -63,7 +64,7 @@ fn gaps(world: &FakeCluster, node: &str) -> Vec<(u64, u64)> {
     received.sources()["client"].missing.clone()
 }
 
-/// The nodes that compare their keys now.
+/// The nodes that are currently told to compare their keys with each other.
 fn compared(world: &FakeCluster) -> Vec<&str> {
     let lives = world.lives.values();
     let mut orders = lives.filter_map(|it| it.desired.as_ref()?.compare.as_ref());
@@ -78,7 +79,8 @@ fn report<'w>(world: &'w mut FakeCluster, node: &str) -> &'w mut NodeReport {
     }
 }
 
-/// Whether a few passes take any node down. `each` edits the observed state before every pass.
+/// Whether the operator takes any node down within a few reconciles. `each` edits the observed
+/// state before every reconcile.
 fn disrupts(world: &mut FakeCluster, each: impl Fn(&mut FakeCluster)) -> bool {
     (0..8).any(|_| {
         each(world);
@@ -116,7 +118,9 @@ fn count_only_three(world: &mut FakeCluster) {
     world.tick();
 }
 
-/// Rack b was cut off. It has connected to the others again, and they have not yet connected to it.
+/// Rack b was partitioned. It has reconnected to the other racks, but they have not yet reconnected
+/// to it, so b does not know which writes it missed. Tests that the other racks do not copy b's
+/// data.
 #[test]
 fn the_majority_does_not_copy_a_rack_that_has_yet_to_learn_what_it_missed() {
     let mut world = FakeCluster::settled(3, 1);
@@ -170,7 +174,8 @@ fn a_node_does_not_roll_while_a_donor_may_lack_its_writes() {
     assert!(disrupts(&mut world, |_| ()));
 }
 
-/// Rack b leads alone and is silent. The pod of rack a has just been replaced.
+/// A ring of two racks. Rack b leads without a majority, and the operator cannot reach it. The pod
+/// of rack a has just been replaced.
 fn beside_a_silent_leader(edit: impl Fn(&mut OrderFacts)) -> FakeCluster {
     let mut world = FakeCluster::settled(2, 1);
     let facts = &mut world.lives.get_mut(A).expect("a node").order;
@@ -312,7 +317,8 @@ fn a_replica_without_numbers_may_complete_a_quorum() {
     assert_eq!(compared(&world), [A, B, C]);
 }
 
-/// Nodes have approximate sequence numbers when they have crashed and serve from their own files.
+/// Tests the repair of nodes that have crashed and serve from their own files. The sequence numbers
+/// of such nodes are approximate: they may not match the writes in the files.
 #[test]
 fn nodes_with_approximate_numbers_copy_a_replica_and_are_compared_if_they_may_hold_a_quorums_write()
 {
@@ -338,8 +344,9 @@ fn nodes_with_approximate_numbers_copy_a_replica_and_are_compared_if_they_may_ho
     }
 }
 
-/// A comparison adds no missing key to a partial copy. So that copy is never the reference, even if
-/// the other nodes have crashed.
+/// Tests that a node with only part of its data is never chosen as the replica that others copy,
+/// even if the other nodes have crashed. Comparing and repairing keys does not add the missing keys
+/// to such a node.
 #[test]
 fn a_partial_copy_is_compared_with_a_record_and_then_renewed() {
     for have_others_crashed in [false, true] {

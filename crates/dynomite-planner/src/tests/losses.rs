@@ -1,5 +1,5 @@
-//! Tests of steps that wait for writes at `DC_ONE`, of the record of losses, and of the warning
-//! about replicas that share a machine or zone.
+//! Tests that the operator waits before it discards unreplicated `DC_ONE` writes, and that the
+//! status records lost writes. Also tests the warning about replicas that share a machine or zone.
 
 use dynomite_api::contract::OrderFacts;
 use dynomite_api::crd::LossReason::{WritesConflicted, WritesDropped};

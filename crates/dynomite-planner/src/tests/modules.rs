@@ -1,4 +1,4 @@
-//! Tests of adding modules to a ring and removing them.
+//! Tests adding Redis modules to a ring and removing them.
 
 use dynomite_api::contract::{ModuleUse, NodeReport};
 use dynomite_protocol::store::{Module, Modules, Release};
@@ -12,8 +12,8 @@ use crate::plan::Action;
 use crate::reason::{MODULE_KEPT, MODULE_REFUSED, RESCALE_UNSUPPORTED, STORE_IMAGE_REFUSED};
 use crate::spec::{Cluster, ObjectKind};
 
-/// Stands for a module that logs so much that its name is cut off the container's termination
-/// message.
+/// A made-up module name. It simulates a module that logs so much that its name is cut off the
+/// container's termination message.
 const TALKATIVE: &str = "talkative";
 
 fn json_module() -> Modules {
@@ -39,8 +39,9 @@ fn rolls(world: &FakeCluster) -> bool {
     actions.any(|it| matches!(it.action, Action::Apply(it) if it.kind() == ObjectKind::StatefulSet))
 }
 
-/// Makes the image check report this store. Only the check's container `container` loads a module,
-/// which reports itself as `name`.
+/// Simulates the result of the pod that checks images before a rollout. The pod reports `store` as
+/// the store's release. Only its container `container` loads a module, which reports itself as
+/// `name`.
 fn check(world: &mut FakeCluster, store: &str, container: &str, name: &str) {
     world.observed.image_checks = Some([].into());
     let made = world
@@ -303,7 +304,8 @@ fn a_ring_keeps_search_and_its_size_while_it_has_an_index() {
     world.edit(|spec| spec.nodes_per_rack = 2);
     let search = [Module::Search].into_iter().collect();
     report(&mut world, &["ring-a-0"], search, Modules::NONE);
-    // The refused rescale waits for ever, so the ring never settles.
+    // Reconcile until no action is left, instead of settling the ring. The refused rescale waits
+    // for ever, so the ring never settles.
     assert!((0..20).any(|_| world.pass().actions.is_empty()));
     assert!(world.says(MODULE_KEPT).contains("drop the indexes"));
     let refusal = world.says(RESCALE_UNSUPPORTED);

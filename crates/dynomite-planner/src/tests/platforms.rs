@@ -28,7 +28,7 @@ pub(super) fn pod(world: &mut FakeCluster) -> &mut Pod {
     world.observed.pods.get_mut(POD).expect("the pod")
 }
 
-/// The message of the first wait with this reason.
+/// The message of the first thing that the operator waits for with this reason.
 pub(super) fn message(world: &FakeCluster, reason: &str) -> String {
     let wait = world
         .waits()
@@ -49,7 +49,7 @@ fn argo_cd_may_prune_nothing_that_has_no_owner() {
     let mut world = FakeCluster::settled(4, 1);
     world.edit(|spec| spec.racks.truncate(3));
     world.settle();
-    // An older release wrote only the token annotation.
+    // Simulate volume claims of an older release, which wrote only the token annotation.
     for claim in world.observed.claims.values_mut() {
         let annotations = claim.metadata.annotations.as_mut().expect("annotations");
         annotations.retain(|key, _| key == ANNOTATION_TOKEN);
@@ -395,7 +395,7 @@ fn memory(amount: &str) -> Value {
     json!({"limits": {"memory": amount}, "requests": {"cpu": "50m", "memory": amount}})
 }
 
-/// A ring in which the first pod is being resized from 1 GiB to `amount`.
+/// A ring in which the first pod's store memory is being resized from 1 GiB to `amount`.
 fn resizing(racks: usize, amount: &str) -> FakeCluster {
     let mut world = FakeCluster::new(resource(racks, 1));
     world.edit(|spec| spec.store.resources = typed(memory("1Gi")));
@@ -446,7 +446,7 @@ fn a_memory_limit_below_the_file_cache_is_not_waited_for() {
     assert!(replaced(&world));
 }
 
-/// A new ring with these further fields, after the operator has written its objects.
+/// A new ring with `fields` added to its spec, after the operator has written its objects.
 fn ring_with(fields: &Value) -> FakeCluster {
     let mut world = FakeCluster::new(resource(3, 1)).with_access();
     let mut spec = json!(world.resource.spec);

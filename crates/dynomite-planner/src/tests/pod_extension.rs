@@ -224,7 +224,7 @@ fn a_container_that_crashes_is_named_and_reaches_one_pod_only() {
         "{status}"
     );
 
-    // The crashing container runs for a moment.
+    // Simulate the short moment in which the crashing container runs and is ready.
     world.crashing.clear();
     let runs = json!([{"name": "shipper", "ready": true, "restartCount": 4, "state": {"running": {"startedAt": world.now}}}]);
     pod(&mut world)
@@ -259,7 +259,7 @@ fn a_container_that_crashes_in_all_pods_costs_no_replica_and_can_be_corrected() 
         "{status}"
     );
 
-    // An operator that has just started has no report from any node yet.
+    // Simulate an operator that has just started, and so has no report from any node yet.
     extend(&mut world, extension("shipper:2"));
     world.pass();
     world.mute = world.lives.keys().cloned().collect();

@@ -1,4 +1,4 @@
-//! Which backups are under way.
+//! Classifies `DynomiteBackup`s, so that other operations can tell which backups are in progress.
 
 use dynomite_api::Token;
 use dynomite_api::annotations::ANNOTATION_DIRECTORY;
@@ -27,14 +27,14 @@ pub(crate) fn is_active(backup: &DynomiteBackup) -> bool {
         && !phase(backup).is_some_and(BackupPhase::is_final)
 }
 
-/// Whether a backup is derived: computed for a past time from the archived log. Such a backup says
-/// nothing about the ring's present data.
+/// Whether a backup is "derived": built for a past time by replaying the archived write log. Such a
+/// backup says nothing about the ring's present data.
 pub(crate) fn is_derived(backup: &DynomiteBackup) -> bool {
     backup.spec.time.is_some() || backup.status.as_ref().is_some_and(|it| !it.time.is_empty())
 }
 
-/// Whether the backup is being written to the backup store, or will be. An imported backup writes
-/// nothing.
+/// Whether the backup is being written to its bucket or volume, or will be. False for an imported
+/// backup, which only describes an existing one.
 pub(crate) fn is_being_made(backup: &DynomiteBackup) -> bool {
     is_active(backup) && imported_directory(backup).is_none()
 }
@@ -48,7 +48,8 @@ pub(crate) fn is_taken(backup: &DynomiteBackup) -> bool {
     is_being_made(backup) && !is_derived(backup)
 }
 
-/// Whether a backup is waiting to begin. Imports do not count.
+/// Whether a backup is waiting to begin. False for an imported backup, which only describes an
+/// existing one.
 pub(crate) fn is_new(backup: &DynomiteBackup) -> bool {
     is_being_made(backup) && matches!(phase(backup), None | Some(BackupPhase::Pending))
 }
@@ -66,11 +67,13 @@ pub(super) fn running_snapshots(observed: &Observed) -> impl Iterator<Item = Tok
     tokens.filter_map(|it| (it.phase == BackupTokenPhase::Running).then_some(it.token))
 }
 
-/// The directory of an imported backup: an object that describes an existing backup and takes no
-/// new one. Either its spec has the directory, or its annotation shows that an earlier object of
-/// this name took that backup. The second case arises when a Kubernetes backup tool recreates the
-/// object without its status and UID: a recreated backup `monday` must not be filled with today's
-/// data.
+/// The directory of an imported backup; `None` for any other backup. An imported `DynomiteBackup`
+/// describes an existing backup, and takes no new one.
+///
+/// A backup is imported if its spec has the directory. It is also imported if its annotation shows
+/// that an earlier object of this name took the backup. That happens when a Kubernetes backup tool
+/// recreates the object without its status and UID. A recreated backup `monday` must not be filled
+/// with today's data.
 pub(crate) fn imported_directory(backup: &DynomiteBackup) -> Option<&str> {
     if let Some(directory) = &backup.spec.directory {
         return Some(directory);
@@ -79,7 +82,8 @@ pub(crate) fn imported_directory(backup: &DynomiteBackup) -> Option<&str> {
     let id = BackupId::parse(directory.trim_end_matches('/').rsplit('/').next()?)?;
     let name = backup.metadata.name.as_deref().unwrap_or_default();
     let own = BackupId::new(id.started(), suffix_of(backup), name).ok();
-    // A copy under another name asks for a new backup.
+    // The names must match, because a user who copies the object under another name wants a new
+    // backup.
     (id.name() == name && own != Some(id)).then_some(directory)
 }
 

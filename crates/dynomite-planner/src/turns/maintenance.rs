@@ -1,4 +1,5 @@
-//! Whether a maintenance window is open. Work that waits for a roll also waits for the window.
+//! Decides whether a maintenance window is open. Rolling restarts run only in such a window, so
+//! work that needs a rolling restart waits for the window too.
 
 use dynomite_api::crd::BackupSchedule;
 use jiff::{SignedDuration, Timestamp};
@@ -6,8 +7,8 @@ use jiff::{SignedDuration, Timestamp};
 use crate::spec::Cluster;
 use crate::spec::cron::{Due, due};
 
-/// Advice for a user whose request waits for a roll: where to follow the roll, or how to open a
-/// maintenance window for it.
+/// Advice for a user whose request waits for a rolling restart. It says where to follow the
+/// restart, or how to open a maintenance window for it.
 pub(crate) fn advice(cluster: &Cluster, now: Timestamp) -> String {
     if is_open(cluster, now) {
         return "status.plan of the DynomiteCluster shows the progress of that roll".to_owned();
@@ -28,7 +29,8 @@ pub(crate) fn opened_until(cluster: &Cluster) -> Option<Timestamp> {
     cluster.maintenance_until.as_ref()?.parse().ok()
 }
 
-/// The state of each window. A window is open if its schedule was due within its duration.
+/// The state of each maintenance window; `Due::Now` means open. A window is open if its last
+/// scheduled start is less than its duration ago.
 pub(crate) fn windows(
     cluster: &Cluster,
     now: Timestamp,

@@ -1,9 +1,11 @@
-//! Reports which operations are in progress, so that capabilities can wait for each other without
-//! importing each other.
+//! Reports which operations are in progress, such as a backup or a rescale. With this, the modules
+//! under `capabilities` can wait for each other without importing each other.
 //!
-//! Every step reads the same [`Underway`], and decides for itself whether it waits. A simple
-//! conflict matrix could not express these rules, because they depend on phases, single tokens and
-//! timeouts. In the table, a *move* is the transfer of one key range during a rescale.
+//! Every planner step reads the same [`Underway`], and decides for itself whether it waits. A
+//! simple conflict matrix could not express these rules, because they depend on phases, single
+//! tokens and timeouts. In the table, a *move* is the migration of one key range during a rescale,
+//! and a *handover* is the switch of that range to its new owner. A *comparison* compares the keys
+//! of a token's replicas.
 //!
 //! | under way | what waits for it |
 //! |---|---|
@@ -18,9 +20,9 @@
 //! | a closed [window](Underway::is_window_open) | a roll of healthy pods |
 //!
 //! Between a backup and a restore, the earlier request runs first: see [`restores::goes_before`]
-//! and [`restores::earlier_backup`]. `Pass::is_moving` adds what earlier steps of the same pass
-//! have decided. A derived backup, which is computed from the archived log, needs no node, so these
-//! rules do not apply to it.
+//! and [`restores::earlier_backup`]. `Pass::is_moving` also considers what earlier steps of the
+//! same reconcile have decided. These rules do not apply to a backup that is built from the
+//! archived write log, because it needs no node.
 
 pub(crate) mod backups;
 pub(crate) mod maintenance;

@@ -1,4 +1,4 @@
-//! Whether a rescale is changing the owners of key ranges at the moment.
+//! Detects whether a rescale is currently switching a key range to a new owner.
 
 use dynomite_protocol::rescale::RescaleTask;
 
@@ -12,8 +12,9 @@ pub(crate) const AWAITS_MOVE: &str =
 pub(super) fn changes_owners(ring: &Ring<'_>) -> bool {
     ring.rescale.desired().is_some_and(|desired| {
         let lacks_map = |node: &Node<'_>| node.ready() && !has_saved(node, &desired.map);
-        // A following ring adopts the home's ring map before its old groups have received the keys
-        // that moved to them.
+        // A datacenter that follows the home must also wait for the migrated keys. It adopts the
+        // home's new assignment of key ranges before its existing nodes have received the keys that
+        // moved to them.
         let awaits_keys = ring.home.is_followed() && !ring.rescale.is_swept();
         matches!(desired.task, Some(RescaleTask::HandOver(_)))
             || awaits_keys

@@ -1,4 +1,5 @@
-//! Which racks are being removed, are stopped for hibernation, or are waking from it.
+//! Detects which racks are being removed, are stopped for hibernation, or are waking from
+//! hibernation.
 
 use dynomite_api::annotations::{ANNOTATION_STOPPED, LABEL_RACK};
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -30,7 +31,8 @@ pub(crate) fn mark(set: &StatefulSet) -> Option<&str> {
         .map(String::as_str)
 }
 
-/// Whether an object is ours and belongs to a rack that was removed from the spec.
+/// Whether an object is owned by this cluster, and belongs to a rack that was removed from the
+/// spec.
 pub(crate) fn is_leaving(cluster: &Cluster, metadata: &ObjectMeta) -> bool {
     let rack = metadata.labels.as_ref().and_then(|l| l.get(LABEL_RACK));
     owned_by(metadata, &cluster.id.uid)

@@ -1,4 +1,5 @@
-//! Which nodes an administrator has asked to replace, with the annotation `dynomite.io/replace`.
+//! Finds the nodes that an administrator has asked to replace, with the annotation
+//! `dynomite.io/replace`.
 
 use dynomite_api::annotations::ANNOTATION_REPLACE;
 

@@ -24,7 +24,8 @@ pub(crate) fn uid(restore: &DynomiteRestore) -> &str {
     restore.metadata.uid.as_deref().unwrap_or_default()
 }
 
-/// The annotation: the UID of the object that began the restore, and its final phase.
+/// The parsed annotation that keeps a restore from running twice. It has the UID of the object that
+/// began the restore, and the restore's final phase once it has ended.
 struct Mark<'a> {
     uid: &'a str,
     end: Option<&'a str>,
@@ -42,12 +43,13 @@ pub(crate) fn marked_end(restore: &DynomiteRestore) -> Option<&str> {
     mark(restore)?.end
 }
 
-/// Whether the annotation has the restore's own UID.
+/// Whether the annotation records that this very object has begun the restore.
 pub(crate) fn is_marked(restore: &DynomiteRestore) -> bool {
     mark(restore).is_some_and(|mark| mark.uid == uid(restore))
 }
 
-/// The annotation value with the outcome, if a finished restore does not have it yet.
+/// The new annotation value that records a finished restore's outcome. `None` if there is nothing
+/// to record.
 pub(crate) fn end_mark(restore: &DynomiteRestore) -> Option<String> {
     let phase = phase(restore);
     let of_this = |mark: Mark<'_>| mark.uid == uid(restore) && mark.end.is_none();
@@ -56,13 +58,14 @@ pub(crate) fn end_mark(restore: &DynomiteRestore) -> Option<String> {
     due.then(|| format!("{},{phase:?}", uid(restore)))
 }
 
-/// Whether the annotation has the UID of another object, or records an outcome.
+/// Whether the annotation shows that this restore has run before: it has the UID of another object,
+/// or records an outcome.
 pub(super) fn is_copy(restore: &DynomiteRestore) -> bool {
     mark(restore).is_some_and(|mark| mark.uid != uid(restore) || mark.end.is_some())
 }
 
-/// Whether a restore has run before and lost its status. This is false for a bootstrap restore in a
-/// ring that has no data to lose, so that restore runs again.
+/// Whether a restore has run before and lost its status, so that it must not run again. The restore
+/// of `spec.bootstrap` is an exception: it runs again if the ring has no data to lose.
 pub(crate) fn was_begun(cluster: &Cluster, observed: &Observed, restore: &DynomiteRestore) -> bool {
     let begins_ring = || {
         restore.metadata.name == cluster.bootstrap_restore()
@@ -71,7 +74,7 @@ pub(crate) fn was_begun(cluster: &Cluster, observed: &Observed, restore: &Dynomi
     !phase(restore).is_final() && is_copy(restore) && !begins_ring()
 }
 
-/// Whether a restore is wanted and has never begun.
+/// Whether a restore is pending, is not being deleted, and has never run before.
 pub(crate) fn is_new(restore: &DynomiteRestore) -> bool {
     phase(restore) == RestorePhase::Pending
         && restore.metadata.deletion_timestamp.is_none()

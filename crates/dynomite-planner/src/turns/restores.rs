@@ -1,4 +1,5 @@
-//! Which restore is under way. Among restores and backups, the earlier request goes first.
+//! Finds the restore that is in progress, and orders restores and backups so that the earlier
+//! request goes first.
 
 use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteRestore, RestorePhase};
 
@@ -32,7 +33,7 @@ pub(crate) fn is_open(cluster: &Cluster, observed: &Observed, restore: &Dynomite
         .as_ref()
         .is_none_or(|status| status.cluster_uid.is_empty() || status.cluster_uid == cluster.id.uid);
     let open = !phase(restore).is_final() && ours;
-    // A restore that is deleted before it has begun needs no work.
+    // Ignore a restore that is deleted before it has begun, because it leaves nothing to clean up.
     let wanted = begun || restore.metadata.deletion_timestamp.is_none();
     open && wanted && !restore_mark::was_begun(cluster, observed, restore)
 }
@@ -51,7 +52,8 @@ fn is_older(restore: &DynomiteRestore, backup: &DynomiteBackup) -> bool {
     restore.metadata.creation_timestamp < backup.metadata.creation_timestamp
 }
 
-/// The backup that a restore waits for.
+/// A backup that must finish before this restore may begin: a running backup, or a pending one that
+/// was requested first.
 pub(crate) fn earlier_backup<'a>(
     observed: &'a Observed,
     ring: &Ring<'_>,
@@ -62,7 +64,8 @@ pub(crate) fn earlier_backup<'a>(
         .backups
         .values()
         .filter(|it| !backups::is_derived(it));
-    // An earlier pending backup must get the data from before the restore.
+    // Let an earlier pending backup go first, because it must contain the data from before the
+    // restore.
     let served = ring.served_since.is_some();
     let goes_first = |backup: &&DynomiteBackup| {
         let waits = || served && backups::is_taken(backup) && !is_older(restore, backup);

@@ -1,4 +1,5 @@
-//! The operations that are under way in a ring, and for which other operations may have to wait.
+//! Collects the operations that are in progress in a ring, because other operations may have to
+//! wait for them.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +13,7 @@ use crate::observed::Observed;
 use crate::ring::Ring;
 use crate::spec::Cluster;
 
-/// The operations in progress in a ring. This is computed once for each pass, before its first
-/// step.
+/// The operations in progress in a ring. This is computed once at the start of each reconcile.
 pub(crate) struct Underway<'a> {
     restore: Option<&'a DynomiteRestore>,
     backup: Option<&'a DynomiteBackup>,
@@ -47,12 +47,13 @@ impl<'a> Underway<'a> {
         }
     }
 
-    /// The restore that has begun, or else the oldest that waits.
+    /// The restore that has begun, or else the oldest pending restore.
     pub(crate) fn restore(&self) -> Option<&'a DynomiteRestore> {
         self.restore
     }
 
-    /// The active restore, from the phase Staging on, when nodes begin to download its data.
+    /// The active restore, but only from its phase `Staging` on, in which the nodes begin to
+    /// download the backup.
     pub(crate) fn restore_at_nodes(&self) -> Option<&'a DynomiteRestore> {
         self.restore
             .filter(|it| restores::phase(it) >= RestorePhase::Staging)
@@ -69,19 +70,19 @@ impl<'a> Underway<'a> {
         self.backup
     }
 
-    /// The tokens for which a node is taking a snapshot.
+    /// The tokens for which a node is taking a snapshot for a backup.
     pub(crate) fn snapshots(&self) -> &BTreeSet<Token> {
         &self.snapshots
     }
 
-    /// Whether a rescale is copying a key range or handing it over. Deleting the old copy
-    /// afterwards does not count.
+    /// Whether a rescale is copying a key range, or switching that range to its new owner. Deleting
+    /// the keys from the old owner afterwards does not count.
     pub(crate) fn moves_range(&self) -> bool {
         self.moves_range
     }
 
-    /// Whether a key range is being handed over, or a serving node does not have the newest ring
-    /// map or its keys yet.
+    /// Whether a rescale is switching a key range to its new owner. Also true while a serving node
+    /// does not yet have the new assignment of ranges, or the keys that were assigned to it.
     pub(crate) fn changes_owners(&self) -> bool {
         self.changes_owners
     }
@@ -91,12 +92,13 @@ impl<'a> Underway<'a> {
         &self.leaving_racks
     }
 
-    /// The new store image, if a roll has not given it to all pods yet.
+    /// The new store image, if a rolling restart has not given it to all pods yet.
     pub(crate) fn store_upgrade(&self) -> Option<&'a str> {
         self.store_upgrade
     }
 
-    /// Whether healthy pods may roll now.
+    /// Whether healthy pods may be restarted now, because a maintenance window is open or the spec
+    /// defines none.
     pub(crate) fn is_window_open(&self) -> bool {
         self.is_window_open
     }

@@ -1,5 +1,5 @@
-//! The reasons why a node may not be taken down, and their messages. `safety` decides which reason
-//! applies.
+//! Defines the reasons why a node may not be taken down, and their messages. The module `safety`
+//! decides which reason applies.
 
 use std::fmt;
 
@@ -11,18 +11,20 @@ use crate::reason;
 pub enum LeaveRefusal {
     /// Another node is not ready, and only one node may be down at a time.
     OtherNodeDown { other: String, message: String },
-    /// A node of the same token is copying its data.
+    /// Another replica of the token is warming up.
     PeerWarmingUp { peer: String },
     /// Another node has missed writes, and must copy a replica first.
     OtherBehind { other: String },
-    /// A store has reached its memory limit, so the node would miss writes again after a copy.
+    /// A store has reached its memory limit, so its node would miss writes again after a full
+    /// resync.
     StoreFull { other: String },
     /// No replica of the token has all writes, so their keys are compared and repaired first.
     ComparedFirst,
-    /// No replica has all writes that a majority acknowledged, no comparison can run, and the spec
-    /// forbids losing writes automatically.
+    /// No replica has all writes that a majority acknowledged. The replicas' keys cannot be
+    /// compared and repaired, and the spec forbids losing writes automatically.
     CannotCompare,
-    /// The node's store is too old to follow the leader, and the roll replaces that store next.
+    /// The node's store is too old to follow the leader, and the rolling restart upgrades that
+    /// store next.
     UpgradedFirst,
     /// The node's store cannot load the data of any replica, and the spec has no newer store image.
     StoreTooOld { why: String },
@@ -31,18 +33,19 @@ pub enum LeaveRefusal {
     OtherCutOff { other: String },
     /// Too few replicas of the token would remain.
     NoHeadroom {
-        /// Ready replicas without this one.
+        /// The number of ready replicas that would remain.
         ready: usize,
-        /// How many the consistency levels need.
+        /// The number of replicas that the consistency levels need.
         required: usize,
     },
     /// The node's data would not survive the restart, and there is no replica.
     WouldLoseData,
-    /// A node would lose local writes that the home has not confirmed.
+    /// A node would lose writes that its datacenter has acknowledged, but that the home has not
+    /// confirmed yet.
     WritesPending { holder: String },
     /// A node has writes at `DC_ONE` that no other replica has.
     WritesUnmerged { holder: String },
-    /// A node's copied data is not on its disk yet.
+    /// A node has copied its data from a donor, but has not yet written that data to disk.
     NotOnDisk { other: String },
     /// The ring would depend on a node whose files are incomplete or whose volume is failing.
     FilesUnreliable { other: String },

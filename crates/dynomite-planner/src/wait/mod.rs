@@ -1,5 +1,5 @@
-//! The operator's waits: why a step cannot proceed. Each wait has a reason for conditions, and a
-//! message for users.
+//! Defines `Wait`, which says why a planner step cannot proceed. Each `Wait` has a reason for the
+//! status conditions, and a message for users.
 
 mod leave_refusal;
 
@@ -14,8 +14,8 @@ pub use leave_refusal::LeaveRefusal;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wait {
-    /// A wait with the step's own reason and message. Only a wait that other code examines, or that
-    /// several steps report, needs a variant.
+    /// The general case, for which the planner step supplies its own reason and message. A separate
+    /// variant is needed only if other code examines it, or if several steps report it.
     Notice(Notice),
     Paused,
     /// A restore is replacing the ring's data.
@@ -37,10 +37,10 @@ pub enum Wait {
         kind: ObjectKind,
         name: String,
     },
-    /// Recorded tokens contradict the spec or each other.
+    /// The token that is recorded for a node contradicts the spec or another record.
     TokenMismatch {
         node: String,
-        /// The recorded token and its source.
+        /// The recorded token, and where it is recorded.
         recorded: String,
         wanted: String,
     },
@@ -49,7 +49,7 @@ pub enum Wait {
         node: String,
         why: String,
     },
-    /// A node rejects its desired document.
+    /// A node's sidecar rejects the configuration that the operator has sent.
     DocumentRefused {
         node: String,
         /// The node's error message.
@@ -68,10 +68,10 @@ pub enum Wait {
     /// A pod is coming up.
     Starting {
         node: String,
-        /// Why it is not ready.
+        /// Why the pod is not ready.
         message: String,
     },
-    /// A node has failed a step, and retries.
+    /// A node reports the phase `Failed`, and is retrying.
     NodeFailed {
         node: String,
         /// The node's error message.
@@ -85,14 +85,14 @@ pub enum Wait {
     },
     /// A rack was removed from the spec, but the other racks cannot do without it yet.
     RackStays {
-        /// Its `StatefulSet`.
+        /// The name of the rack's `StatefulSet`.
         set: String,
         refusal: LeaveRefusal,
     },
     /// A node must be replaced with a new pod and an empty volume, but that is not safe yet.
     MayNotReplace {
         node: String,
-        /// Why it is to be replaced.
+        /// Why the node must be replaced.
         why: String,
         refusal: LeaveRefusal,
         /// The command that forces the replacement; `None` while waiting can help.
@@ -106,7 +106,8 @@ pub enum Wait {
         /// The command that replaces the node, or deletes its rack if that rack is being removed.
         command: String,
     },
-    /// A node is disconnected from a coordinator that its replicas are connected to.
+    /// A node is disconnected from another node, `coordinator`, which forwards client writes to it.
+    /// The node's replicas are still connected to that node.
     CutOff {
         node: String,
         coordinator: String,
@@ -115,8 +116,8 @@ pub enum Wait {
     RevisionPending {
         name: String,
     },
-    /// Settings of the spec are left out, because processes would not start
-    /// with them.
+    /// Some settings of the spec are ignored, because the store or the engine would not start with
+    /// them.
     SettingRefused {
         /// Which settings are left out, why, and what to do.
         message: String,
@@ -160,7 +161,8 @@ impl Wait {
         }
     }
 
-    /// The message for users, including the fix. It must stay the same during the wait.
+    /// The message for users, including the fix. It must not change while the cause lasts, because
+    /// each new message causes another Event.
     pub fn message(&self) -> String {
         match self {
             Self::Notice(notice) => notice.message.clone(),
@@ -250,7 +252,8 @@ impl Wait {
         }
     }
 
-    /// The node that has a problem, if any. A node that only needs time has no problem.
+    /// The node that has a problem, if any. `None` for a node that only needs time, for example to
+    /// start.
     pub fn wrong_with(&self) -> Option<&str> {
         match self {
             Self::Notice(notice) => notice.node.as_deref(),
@@ -266,12 +269,12 @@ impl Wait {
     }
 }
 
-/// A token without a proven replica, and the facts that an administrator needs to decide which data
-/// serves.
+/// Describes a token of which no replica has a proof. It has the facts that an administrator needs
+/// to choose the replica whose data will be served.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lost {
     pub token: Token,
-    /// The node with the freshest data, and its pod's UID.
+    /// The node that the operator proposes because it has the freshest data, and its pod's UID.
     pub proposal: Option<(String, String)>,
     /// Until when that node accepted writes, by the operator's clock, if that is known.
     pub until: Option<Timestamp>,
@@ -279,9 +282,10 @@ pub struct Lost {
     pub empty: bool,
     /// The last completed backup of the ring.
     pub backup: Option<String>,
-    /// Nodes whose clocks are off by minutes. The operator corrects their times for that offset.
+    /// Nodes whose clocks are off by minutes. The operator corrects the times that they report for
+    /// that offset.
     pub corrected: Vec<String>,
-    /// Nodes that served later and have empty stores now.
+    /// Nodes that served later than the proposed node, but have empty stores now.
     pub emptied: Vec<String>,
     /// Missing replicas that may have fresher data.
     pub unheard: Vec<String>,
@@ -350,13 +354,13 @@ impl Lost {
     }
 }
 
-/// A wait that carries its own reason and message for users, so that the text stays next to the
-/// code that decides it.
+/// A general kind of `Wait` that carries its own reason and message for users. That way the text
+/// stays next to the code that detects the problem.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
     /// The `CamelCase` reason for conditions, from the module `reason`.
     pub reason: &'static str,
-    /// What is wrong, where, and how to fix it. The text must stay the same during the wait,
+    /// What is wrong, where, and how to fix it. The text must not change while the cause lasts,
     /// because each new message causes another Event.
     pub message: String,
     /// The node that has the problem.
@@ -375,7 +379,7 @@ pub enum Weight {
 }
 
 impl Notice {
-    /// A notice with this weight, about no particular node.
+    /// Creates a notice that is about no particular node. `weight` is its severity.
     pub(crate) fn new(weight: Weight, reason: &'static str, message: impl Into<String>) -> Self {
         Self {
             reason,

@@ -1,4 +1,4 @@
-//! The commands that an ACL rule can refer to, and their categories.
+//! Lists the commands that an ACL rule can refer to, and their categories.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -30,12 +30,14 @@ pub(super) fn module_category(name: &str) -> Option<usize> {
     find_category(category)
 }
 
-/// Whether a supported store may have this command, although it is not an [`AclCommand`].
+/// Whether a supported store may have this command, although it is missing from the table of
+/// [`AclCommand`]s.
 pub(super) fn is_unlisted(name: &str) -> bool {
     module_category(name).is_some() || OF_SOME_STORES.split(' ').any(|it| it == name)
 }
 
-/// Categories, and the commands that have exactly these. A subcommand follows a `|`.
+/// The table of commands. Each entry has a list of ACL categories, and the commands that are in
+/// exactly those categories. A subcommand is written as `command|subcommand`.
 #[rustfmt::skip]
 const GROUPS: &[(&str, &str)] = &[
     ("keyspace read fast", "dbsize exists expiretime pexpiretime pttl touch ttl type"),
@@ -159,11 +161,11 @@ const GROUPS: &[(&str, &str)] = &[
 /// A command or subcommand that ACL rules can refer to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AclCommand {
-    /// In lower case, as `get` or `config|get`.
+    /// The name in lower case, such as `get` or `config|get`.
     pub name: &'static str,
     /// Whether its first argument is a subcommand.
     pub has_subcommands: bool,
-    /// One bit for each of [`CATEGORIES`].
+    /// A bit set of the command's categories, with one bit for each entry of [`CATEGORIES`].
     categories: u32,
 }
 
@@ -201,7 +203,7 @@ impl AclCommand {
         BY_NAME.values()
     }
 
-    /// The command of this name, which is in lower case.
+    /// Looks up a command by its name, which must be in lower case.
     pub fn named(name: &[u8]) -> Option<&'static Self> {
         BY_NAME.get(name)
     }

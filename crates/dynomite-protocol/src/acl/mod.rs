@@ -1,4 +1,4 @@
-//! Users and their rules, in the language of a Redis `aclfile`.
+//! Parses and prints ACL users and their rules, in the syntax of a Redis `aclfile`.
 //!
 //! ```text
 //! user app on >secret ~app:* &app:* +@all -@dangerous (%R~shared:* +get)
@@ -21,15 +21,17 @@ use crate::limits::{MAX_ACL_FILE, MAX_USER_WORDS, MAX_USERS};
 /// The user of a client that gives no user name.
 pub const DEFAULT_USER: &str = "default";
 
-/// Characters of a SHA-256 in hexadecimal.
+/// The length of a SHA-256 hash in hexadecimal.
 const HASH_LENGTH: usize = 64;
 
-/// One line of an `aclfile`. `Display` writes that line, with hashes for passwords.
+/// An ACL user, which is one line of an `aclfile`. `Display` writes that line, with hashes in place
+/// of passwords.
 #[derive(Clone, PartialEq, Eq)]
 pub struct User {
     /// The name that a client gives to `AUTH`.
     pub name: String,
-    /// The results of [`password_hash`]. They are ignored for a user with `nopass`.
+    /// The hashes of the user's passwords, from [`password_hash`]. They are ignored for a user with
+    /// `nopass`.
     pub passwords: Vec<String>,
     is_on: bool,
     takes_any_password: bool,
@@ -37,13 +39,14 @@ pub struct User {
     further: Vec<Selector>,
 }
 
-/// Why an `aclfile` is refused. It quotes nothing, because any word may be a part of a password.
+/// Why an `aclfile` is refused. The error quotes nothing from the file, because any word may be a
+/// part of a password.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}, word {word}: {mistake}")]
 pub struct AclError {
-    /// Counted from 1.
+    /// The line number, counted from 1.
     pub line: usize,
-    /// Counted from 1.
+    /// The position of the word in its line, counted from 1.
     pub word: usize,
     pub mistake: AclMistake,
 }
@@ -82,7 +85,7 @@ pub enum AclMistake {
 pub fn password_hash(password: &[u8]) -> String {
     let mut hash = String::with_capacity(HASH_LENGTH);
     for byte in Sha256::digest(password) {
-        // Writing to memory does not fail.
+        // Ignore the result, because writing to a `String` cannot fail.
         let _ = write!(hash, "{byte:02x}");
     }
     hash
@@ -231,7 +234,8 @@ impl User {
                 }
                 "clearselectors" => self.further.clear(),
                 "reset" => *self = Self::without_rights(&self.name),
-                // The settings of the stores decide whether they check the value of a `RESTORE`.
+                // Accept and ignore these rules. The stores' own settings decide whether they check
+                // the payload of a `RESTORE`.
                 "sanitize-payload" | "skip-sanitize-payload" => {}
                 _ => self.root.apply(rule)?,
             },

@@ -20,8 +20,8 @@ pub fn shown_user(name: &str) -> String {
     printable.take(MAX_NAME).collect()
 }
 
-/// A list of user names for a message. Put it at the end, because an Event truncates a long
-/// message.
+/// Formats a list of user names for a message. Put the list at the end of the message, because a
+/// Kubernetes Event truncates long messages.
 pub fn list_users<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
     let mut names: Vec<String> = names.into_iter().map(|name| shown_user(name)).collect();
     let mut bytes = 0;

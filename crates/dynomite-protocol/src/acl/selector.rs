@@ -1,4 +1,5 @@
-//! An ACL selector: a set of permissions for commands, keys, channels and databases.
+//! Implements a Redis ACL selector, which is a set of permissions for commands, keys, pub/sub
+//! channels and databases.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -7,7 +8,7 @@ use super::categories::{is_unlisted, module_category};
 use super::{AclCommand, AclMistake, CATEGORIES, find_category, has_space};
 use crate::database::Database;
 
-/// A command's use of a key, or the use that a pattern allows.
+/// How a command accesses a key, or which access a key pattern allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyUse {
     /// The command reveals only metadata of the value, such as its type or length.
@@ -121,22 +122,24 @@ impl Selector {
         }
     }
 
-    /// Whether it allows a command, whatever its keys and channels.
+    /// Whether the selector allows a command. The command's keys and pub/sub channels are not
+    /// checked.
     pub fn allows(&self, command: &AclCommand, first_argument: &[u8]) -> bool {
         let mut rules = self.commands.iter().rev();
         let last = rules.find(|(_, named)| named.includes(command, first_argument));
         last.map_or(self.begins_with_all, |(allows, _)| *allows)
     }
 
-    /// Whether the selector allows a command that is not an [`AclCommand`]. Only `+@all`, the
-    /// command's name or its module's category can allow it. A rule against any of `categories`
-    /// forbids it.
+    /// Whether the selector allows a command that is missing from the table of [`AclCommand`]s.
+    /// Only `+@all`, the command's name or its module's category can allow it. `categories` are
+    /// those that the command might be in, and a rule that denies any of them forbids it.
     pub fn allows_unknown(&self, name: &str, categories: &[usize]) -> bool {
         self.allows_between(name, &[], categories)
     }
 
-    /// Like [`Self::allows_unknown`], but the command is known to be in the categories `surely`, so
-    /// rules for them can allow it too. A rule against a category in `perhaps` forbids it.
+    /// Like [`Self::allows_unknown`], for a command whose categories are partly known. The command
+    /// is certainly in the categories `surely`, so a rule that allows one of them allows it. It
+    /// might be in the categories `perhaps`, so a rule that denies one of them forbids it.
     pub fn allows_between(&self, name: &str, surely: &[usize], perhaps: &[usize]) -> bool {
         let last = self
             .commands
@@ -147,7 +150,8 @@ impl Selector {
                     surely.contains(it) || module_category(name) == Some(*it)
                 }
                 Named::Category(it) => perhaps.contains(it),
-                // A rule against a subcommand forbids the whole command.
+                // The subcommand is not known here, so a rule that denies any subcommand forbids
+                // the whole command.
                 Named::Unlisted(it) => it == name || !allows && is_or_is_below(it, name),
                 _ => false,
             });
@@ -197,7 +201,7 @@ impl Selector {
         &self.channels
     }
 
-    /// Its rules for commands, as `ACL GETUSER` shows them.
+    /// The selector's rules for commands, as `ACL GETUSER` shows them.
     pub fn command_rules(&self) -> String {
         let sign = |allows| if allows { '+' } else { '-' };
         let mut rules = vec![format!("{}@all", sign(self.begins_with_all))];
@@ -213,7 +217,7 @@ impl Selector {
         rules.join(" ")
     }
 
-    /// Its rules for keys, as `ACL GETUSER` shows them.
+    /// The selector's rules for keys, as `ACL GETUSER` shows them.
     pub fn key_rules(&self) -> String {
         let rules = self.keys.iter().map(|key| match key.right {
             KeyUse::Read => format!("%R~{}", key.pattern),
@@ -223,13 +227,14 @@ impl Selector {
         rules.collect::<Vec<_>>().join(" ")
     }
 
-    /// Its rules for channels, as `ACL GETUSER` shows them.
+    /// The selector's rules for pub/sub channels, as `ACL GETUSER` shows them.
     pub fn channel_rules(&self) -> String {
         let rules = self.channels.iter().map(|pattern| format!("&{pattern}"));
         rules.collect::<Vec<_>>().join(" ")
     }
 
-    /// Its rule for databases, as `ACL GETUSER` shows it; `None` if it allows all.
+    /// The selector's rule for databases, as `ACL GETUSER` shows it; `None` if it allows all
+    /// databases.
     pub fn database_rule(&self) -> Option<String> {
         let numbers: Vec<String> = self
             .databases
@@ -285,8 +290,8 @@ impl Selector {
 
     pub(super) fn replace_database_rule(&mut self) {
         match self.databases.take().map(|it| it.contains(&0)) {
-            // A script can switch databases only if it runs with all permissions. Forbid one
-            // command, so that this user's scripts stay in database 0.
+            // Forbid one command, `MOVE`, so that this user's scripts stay in database 0. The
+            // engine lets a script switch databases only if its user has all permissions.
             Some(true) if self.has_all_commands() => {
                 self.add_commands(false, Named::Command("move"));
             }

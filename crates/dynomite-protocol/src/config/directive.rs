@@ -1,4 +1,4 @@
-//! One directive of the file, read strictly.
+//! Parses the value of one key (a directive) in `dynomite.yml`, and rejects malformed values.
 
 use std::fmt::Display;
 use std::str::FromStr;
@@ -21,7 +21,7 @@ impl Directive<'_> {
         }
     }
 
-    /// A scalar as the file spells it.
+    /// Reads a string, number or boolean as text. Fails for an empty value.
     pub(super) fn text(&self) -> Result<String, ConfigError> {
         let text = match self.value {
             Value::String(text) => text.clone(),
@@ -36,7 +36,7 @@ impl Directive<'_> {
         Ok(text)
     }
 
-    /// Exactly `true` or `false`.
+    /// Reads a boolean, which must be exactly `true` or `false`.
     pub(super) fn flag(&self) -> Result<bool, ConfigError> {
         match self.text()?.as_str() {
             "true" => Ok(true),
@@ -49,7 +49,7 @@ impl Directive<'_> {
         DatabaseSet::from_str(&self.text()?).map_err(|why| self.wrong(why.to_string()))
     }
 
-    /// Unsigned decimal digits within the bounds.
+    /// Reads a number from `min` to `max`, which must be written in plain decimal digits.
     pub(super) fn number<T>(&self, min: T, max: T) -> Result<T, ConfigError>
     where
         T: FromStr + Display + PartialOrd + Copy,

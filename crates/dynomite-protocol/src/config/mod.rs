@@ -1,5 +1,5 @@
-//! `dynomite.yml`: every key of Netflix's engine with its checks and its default, and a few of our
-//! own.
+//! Defines the engine's configuration file, `dynomite.yml`. It has every key of Netflix's original
+//! engine, with the same checks and defaults, and a few keys of our own.
 
 mod directive;
 mod parser;
@@ -23,7 +23,7 @@ pub enum Endpoint {
     Unix(String),
 }
 
-/// An address that is not set yet.
+/// The default is an empty address, as a placeholder until the configuration sets one.
 impl Default for Endpoint {
     fn default() -> Self {
         Self::Tcp(String::new(), 0)
@@ -41,38 +41,39 @@ impl std::fmt::Display for Endpoint {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum SeedProvider {
-    /// Only `dyn_seeds` of the file. The list never changes while the engine runs.
+    /// The peers are only those in the file's `dyn_seeds`. The list never changes while the engine
+    /// runs.
     #[default]
     Simple,
-    /// An HTTP server that answers with a seeds list.
+    /// The engine polls an HTTP server for the list of peers. Netflix calls that server Florida.
     Florida,
 }
 
-/// The state in which a node starts. Its key `start_state` is our extension: Netflix's engine
-/// always starts in NORMAL.
+/// The state in which an engine starts, from the key `start_state`. That key is our extension, and
+/// Netflix's engine always starts in NORMAL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum StartState {
     /// Serve at once.
     #[default]
     Normal,
-    /// Refuse requests for the local store until the admin port sets another state.
+    /// Refuse requests for the local store, until a call to the admin port sets another state.
     Standby,
 }
 
-/// A checked `dynomite.yml`.
+/// A parsed and validated `dynomite.yml`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Config {
-    /// The root key; `/info` shows the pool's counters under this name.
+    /// The root key of the file. The engine's `/info` shows its counters under this name.
     pub pool_name: String,
     pub listen: Endpoint,
-    /// Where peers connect, and the name of this node for them.
+    /// The address at which peers connect. Peers also identify this node by it.
     pub dyn_listen: Endpoint,
     pub stats_listen: Endpoint,
     /// The local store. If the file lists several servers, the last one is used, as in Netflix's
     /// engine.
     pub server: Endpoint,
-    /// From `data_store`.
+    /// The kind of store, from the key `data_store`.
     pub store_kind: StoreKind,
     pub token: Token,
     pub datacenter: String,
@@ -84,13 +85,13 @@ pub struct Config {
     pub placement: Placement,
     /// How long a request may take.
     pub timeout: Duration,
-    /// The interval for polling the seeds provider.
+    /// The interval at which the engine polls `seed_provider` for the list of peers.
     pub gos_interval: Duration,
     pub read_consistency: Consistency,
     pub write_consistency: Consistency,
     /// The length of a listener's queue of pending connections.
     pub backlog: u32,
-    /// The links that use the encryption of Netflix's engine.
+    /// Which connections to peers are encrypted with the scheme of Netflix's engine.
     pub secure_links: SecureLinks,
     /// The path of the RSA key that all nodes share for that encryption.
     pub pem_key_file: String,
@@ -163,8 +164,9 @@ impl Config {
         }
     }
 
-    /// Whether `pem_key_file` must exist at start. With `datacenter`, the file may be missing until
-    /// a node of another datacenter is known.
+    /// Whether `pem_key_file` must exist when the engine starts. If only connections to other
+    /// datacenters are encrypted, the file may be missing until a node of another datacenter is
+    /// known.
     pub fn needs_key_at_start(&self) -> bool {
         match self.secure_links {
             SecureLinks::None => false,
@@ -178,9 +180,9 @@ impl Config {
 pub enum SecureLinks {
     #[default]
     None,
-    /// Links to other datacenters.
+    /// Encrypt the connections to other datacenters.
     Datacenter,
-    /// Links to other racks and to other datacenters.
+    /// Encrypt the connections to other racks and to other datacenters.
     Rack,
     All,
 }

@@ -1,4 +1,4 @@
-//! From the text of `dynomite.yml` to a checked [`Config`].
+//! Parses the text of `dynomite.yml` into a validated [`Config`].
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -222,7 +222,8 @@ fn listener(entry: &Directive<'_>) -> Result<Endpoint, ConfigError> {
     tcp_listener(entry)
 }
 
-/// `host:port:weight [name]` or `/path:weight [name]`; the weight means nothing with one store.
+/// Parses the store's address: `host:port:weight [name]` or `/path:weight [name]`. The weight is
+/// ignored, because a node has only one store.
 fn server(entry: &Directive<'_>) -> Result<Endpoint, ConfigError> {
     let servers = entry.list()?;
     let Some(last) = servers.last() else {
@@ -291,8 +292,8 @@ fn start_state(entry: &Directive<'_>) -> Result<StartState, ConfigError> {
     }
 }
 
-/// Netflix's engine treats a misspelt value as `none`. We refuse to start instead, so that a typo
-/// cannot turn encryption off.
+/// Parses `secure_server_option`. Netflix's engine treats a misspelt value as `none`. We refuse to
+/// start instead, so that a typo cannot turn encryption off.
 fn secure_links(entry: &Directive<'_>) -> Result<SecureLinks, ConfigError> {
     match entry.text()?.as_str() {
         "none" => Ok(SecureLinks::None),

@@ -1,11 +1,12 @@
-//! The byte-wise hashes: one at a time, the FNV family, hsieh.
+//! Implements the key hashes that work byte by byte: `one_at_a_time`, the FNV family and `hsieh`.
 
 const FNV_64_START: u64 = 0xcbf2_9ce4_8422_2325;
 const FNV_64_PRIME: u64 = 0x0100_0000_01b3;
 const FNV_32_START: u32 = 2_166_136_261;
 const FNV_32_PRIME: u32 = 16_777_619;
 
-/// Only `one_at_a_time` reads C's `char`, which is signed on the machines that Dynomite ran on.
+/// Sign-extends a byte for `one_at_a_time`. The original C code of that hash reads a `char`, which
+/// is signed on the machines that Dynomite ran on.
 fn signed(byte: u8) -> u32 {
     i32::from(byte.cast_signed()).cast_unsigned()
 }

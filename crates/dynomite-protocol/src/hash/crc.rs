@@ -1,4 +1,5 @@
-//! The two checksums, computed from their polynomials.
+//! Implements CRC-16 and CRC-32 as key hashes. Their lookup tables are computed from the
+//! polynomials.
 
 const fn table16() -> [u32; 256] {
     let mut table = [0; 256];

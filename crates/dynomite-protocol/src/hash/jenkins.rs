@@ -1,4 +1,4 @@
-//! Bob Jenkins' lookup3 with the initial value 13.
+//! Implements Bob Jenkins' hash lookup3, with the initial value 13.
 
 const INITIAL: u32 = 13;
 
@@ -27,7 +27,7 @@ fn finish(mut a: u32, mut b: u32, mut c: u32) -> u32 {
     (c ^ b).wrapping_sub(b.rotate_left(24))
 }
 
-/// Adds a block of up to twelve bytes, as if zeros followed it.
+/// Adds a block of up to twelve bytes to the hash state. A shorter block is padded with zeros.
 fn add(block: &[u8], a: &mut u32, b: &mut u32, c: &mut u32) {
     let mut padded = [0_u8; 12];
     padded[..block.len()].copy_from_slice(block);

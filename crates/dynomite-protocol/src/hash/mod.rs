@@ -1,4 +1,5 @@
-//! From key to token: the hash functions of `dynomite.yml` and the hash tag rule.
+//! Hashes a key to its token, with one of the hash functions that `dynomite.yml` can select. Also
+//! implements hash tags.
 
 mod additive;
 mod crc;
@@ -11,17 +12,17 @@ use md5::{Digest, Md5};
 
 use crate::token::Token;
 
-/// A hash function by its name in `dynomite.yml`.
+/// A hash function that `dynomite.yml` can select.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Hash {
     OneAtATime,
-    /// `md5`: the first four bytes of the digest
+    /// `md5`: uses the first four bytes of the digest.
     Md5,
-    /// `crc16`: a 32-bit accumulator over the 16-bit table
+    /// `crc16`: uses the CRC-16 table, but with a 32-bit accumulator.
     Crc16,
-    /// `crc32`: 15 bits of the checksum only
+    /// `crc32`: uses only 15 bits of the checksum.
     Crc32,
-    /// `crc32a`: the whole checksum
+    /// `crc32a`: uses the whole checksum.
     Crc32a,
     /// `fnv1_64`, truncated to 32 bits
     Fnv1_64,
@@ -37,8 +38,8 @@ pub enum Hash {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UnknownHash {
-    /// The C engine accepts the name but leaves the token undefined, so there is nothing to be
-    /// compatible with, and no ring can hold data placed by it.
+    /// Netflix's engine accepts the name `murmur3`, but computes an undefined token with it. So no
+    /// existing ring can depend on this hash, and there is nothing to be compatible with.
     #[error(
         "hash `murmur3` places keys at random in Netflix's engine and is refused: use `murmur`"
     )]
@@ -103,11 +104,11 @@ pub struct HashTag {
 }
 
 impl HashTag {
-    /// The part of `key` to hash: between the first opening character and the first closing one
-    /// behind it, or the whole key.
+    /// The part of `key` to hash. That is the text between the first opening character and the next
+    /// closing character. A key without such a tag is hashed whole.
     ///
-    /// An empty tag means the whole key, as in Redis Cluster. Netflix's engine sends such a key to
-    /// whichever node received the request, and crashes on a write.
+    /// A key with an empty tag is hashed whole too, as in Redis Cluster. Netflix's engine instead
+    /// sends such a key to whichever node received the request, and crashes on a write.
     pub fn hashed_part(self, key: &[u8]) -> &[u8] {
         let Some(open) = key.iter().position(|&byte| byte == self.open) else {
             return key;
@@ -120,7 +121,7 @@ impl HashTag {
     }
 }
 
-/// How a ring places keys; all its nodes must agree on both fields.
+/// How a ring hashes keys to tokens. All its nodes must agree on both fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Placement {
     pub hash: Hash,

@@ -1,4 +1,5 @@
-//! Dynomite's `MurmurHash2`: the seed depends on the length of the key.
+//! Implements Dynomite's variant of `MurmurHash2`, in which the seed depends on the length of the
+//! key.
 
 const M: u32 = 0x5bd1_e995;
 const R: u32 = 24;
@@ -9,7 +10,7 @@ fn mix(word: u32) -> u32 {
 }
 
 pub(super) fn murmur(key: &[u8]) -> u32 {
-    // Lengths are counted in 32 bits by the original too.
+    // Truncate the length to 32 bits, as the original C code does.
     #[allow(clippy::cast_possible_truncation)]
     let length = key.len() as u32;
     let mut h = 0xdead_beef_u32.wrapping_mul(length) ^ length;

@@ -17,9 +17,10 @@ use crate::acl::AclCommand;
 const GAP: &str = "...";
 const QUOTES: [char; 3] = ['\'', '"', '`'];
 const PUNCTUATION: [char; 9] = [',', '.', ':', ';', '(', ')', '!', '?', '*'];
-/// Only this many bytes are read, because an error can quote a whole request.
+/// Only this many bytes of a text are examined, because an error can quote a whole request.
 const TEXT_BYTES: usize = 400;
-/// A number after one of these words describes the store. Any other number may be a value.
+/// A number is kept only if it follows one of these words, because it then describes the store. Any
+/// other number may be a user's value, and is redacted.
 const BEFORE_NUMBER: [&str; 5] = ["allocating", "line", "offset", "signal", "version"];
 
 /// A store's reply or log line, with users' data redacted.
@@ -68,8 +69,8 @@ impl Gist {
                 kept.push(word);
                 continue;
             }
-            // Write no gap before the first known word: only the timestamp and level of a log line
-            // are dropped there.
+            // Replace a dropped word with `...`, except before the first kept word. What is dropped
+            // there is only the timestamp and level of a log line.
             if kept.last().is_some_and(|last| *last != GAP) {
                 kept.push(GAP);
             }

@@ -1,4 +1,5 @@
-//! Users' data and secrets, in types that cannot reach a log or a report by accident.
+//! Wraps users' data and secrets in types that keep them from reaching a log or a report by
+//! accident.
 //!
 //! - [`Hidden`] holds a key, a value, a store's reply or a secret. It cannot be printed or serialised
 //!   directly, so a search for `reveal` finds every place that exposes the content.
@@ -13,10 +14,12 @@ use bytes::Bytes;
 
 pub use self::gist::Gist;
 
-/// Enough for the whole name of nearly every key.
+/// How many bytes of a key or a reply `Hidden::start_of` keeps. This is enough for the whole name
+/// of nearly every key.
 const KEPT_BYTES: usize = 1024;
 
-/// A key, a value, a store's answer or a secret.
+/// A wrapper for a key, a value, a store's reply or a secret. It cannot be printed, so this does
+/// not compile:
 ///
 /// ```compile_fail
 /// let password = dynomite_protocol::hidden::Hidden::from("secret");

@@ -1,6 +1,7 @@
-//! The allowlist of words that survive the redaction of a store's errors and logs.
+//! Lists the words that are kept when a store's errors and log lines are redacted.
 
-/// In lower case. Add a word if a redacted error does not show its cause without that word.
+/// The allowed words, in lower case. Add a word if a redacted error does not show its cause without
+/// that word.
 const WORDS: &str = "\
     'maxmemory' --fix > a aborting about accept access address after against alive allocate \
     allocating allow allowed already an and another aof append append-only are args argument arguments as at \

@@ -1,8 +1,8 @@
 //! Parses and validates a memcached command line.
 //!
-//! All clients share one connection to a store. A store that rejects the line of a `set` executes
-//! the value as commands, and other clients would get those replies. So every line is checked here,
-//! and is sent to a store only in a normalised form.
+//! All clients share one connection to a store. If a store rejects the command line of a `set`, it
+//! executes the value as commands, and other clients would get those replies. So every line is
+//! checked here, and is sent to a store only in a normalised form.
 
 use std::fmt::{Arguments, Write as _};
 use std::num::IntErrorKind;
@@ -38,29 +38,30 @@ pub struct Request {
     pub command: Command,
     /// The client reads no answer, not even an error.
     pub noreply: bool,
-    /// The reply format that the client asked for. Only meta commands have one.
+    /// The reply format that the client asked for with its flags. Only memcached's meta commands,
+    /// such as `mg`, have one.
     pub form: Option<Box<MetaForm>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Command {
-    /// The line of a `get`.
+    /// A `get`, with its command line.
     Get(Bytes),
-    /// The line of a `gets`.
+    /// A `gets`, with its command line.
     Gets(Bytes),
     Inspect(Box<Inspection>),
-    /// `gat` or `gats`, as one change for each key.
+    /// A `gat` or `gats`, split into one write for each key.
     GetAndTouch(Vec<Change>),
     Change(Box<Change>),
     /// A `set` of this key whose value was skipped because it is too large.
     OversizedSet(Bytes),
     Flush,
-    /// The line of a `stats`.
+    /// A `stats`, with its command line.
     Stats(Bytes),
     Version,
-    /// A request with a fixed answer, which is mostly an error.
+    /// A request that the engine answers with this fixed text, which is usually an error.
     Answer(&'static str),
-    /// An error reply that quotes a part of the request.
+    /// A request that the engine refuses with this error, which quotes a part of the request.
     Refusal(Bytes),
     /// Send this reply, then close the connection.
     Close(Bytes),
@@ -71,7 +72,7 @@ pub enum Command {
 pub struct Change {
     pub kind: ChangeKind,
     pub key: Bytes,
-    /// The line for a store, without `noreply`.
+    /// The command line to send to a store, without `noreply`.
     pub line: Bytes,
     /// The value with its line end; empty for a command without a value.
     pub data: Bytes,
@@ -79,22 +80,22 @@ pub struct Change {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChangeKind {
-    /// `set`, `delete` and `flush_all`, after which the former item does not matter.
+    /// `set`, `delete` and `flush_all`, whose result does not depend on the previous value.
     Overwrite,
-    /// `touch` and `gat`, which depend on the item but may be repeated.
+    /// `touch` and `gat`, which depend on the existing item, but can safely be repeated.
     Touch,
     /// `cas`, `incr` and the others that must be executed at most once.
     Conditional,
 }
 
 impl Change {
-    /// Builds the line `name key rest`.
+    /// Creates a write whose command line is `name key rest`.
     pub(super) fn new(kind: ChangeKind, name: &[u8], key: &[u8], rest: Arguments<'_>) -> Self {
         let mut line = BytesMut::with_capacity(key.len() + 64);
         for piece in [name, b" ", key] {
             line.extend_from_slice(piece);
         }
-        // Writing to memory cannot fail.
+        // Ignore the result, because writing to a memory buffer cannot fail.
         let _ = write!(line, "{rest}\r\n");
         let line = line.freeze();
         Self {
@@ -105,8 +106,9 @@ impl Change {
         }
     }
 
-    /// A `delete` with a trailing `0`, so that the key is not the last argument. Since 1.6.40,
-    /// memcached would treat a trailing key `noreply` as the option, and would not reply.
+    /// Creates a `delete` with a trailing `0`, so that the key is not the last argument. Otherwise,
+    /// memcached 1.6.40 and later would mistake a key named `noreply` for the option, and would not
+    /// reply.
     pub fn delete(key: &[u8]) -> Self {
         Self::new(ChangeKind::Overwrite, b"delete", key, format_args!(" 0"))
     }
@@ -140,7 +142,7 @@ impl From<Command> for Request {
 }
 
 impl Command {
-    /// The memory that the command keeps alive.
+    /// Roughly how many bytes of memory the command holds.
     pub fn bytes(&self) -> usize {
         match self {
             Self::Get(line) | Self::Gets(line) => line.len(),
@@ -169,7 +171,8 @@ pub(super) fn read(line: Bytes) -> (Request, Option<usize>) {
         b"set" | b"add" | b"replace" | b"append" | b"prepend" | b"cas"
     );
     let may_be_silent = match name {
-        // A key may be called `noreply`.
+        // Treat `noreply` as the option only if it is not the sole argument, because a key may have
+        // that name.
         b"delete" | b"incr" | b"decr" | b"touch" => args.len() > 1,
         b"flush_all" | b"verbosity" | b"cache_memlimit" => true,
         _ => is_storage,
@@ -285,15 +288,15 @@ fn without_value(name: &[u8], args: &[&[u8]]) -> Result<Command, &'static str> {
         (b"version", _) => Command::Version,
         (b"verbosity", [_]) => Command::Answer("OK\r\n"),
         (b"quit", _) => Command::Close(Bytes::new()),
-        // Replies are sent in request order, so `MN` follows the replies to all earlier commands of
-        // a quiet pipeline.
+        // Answer the no-op `mn` here, without asking a store. Replies are sent in request order, so
+        // `MN` still follows the replies to all earlier commands of a pipeline.
         (b"mn", _) => Command::Answer("MN\r\n"),
         (b"me", _) => return Err(DEBUGGING),
         (b"cache_memlimit" | b"shutdown" | b"slabs" | b"lru" | b"lru_crawler" | b"watch", _) => {
             return Err(ADMINISTRATION);
         }
-        // A web page can make a browser send commands in an HTTP body. Close the connection before
-        // the body is read.
+        // Close the connection on an HTTP request, before its body is read. Otherwise a web page
+        // could make a browser send commands in that body.
         (_, [.., last]) if last.starts_with(b"HTTP/") => Command::Close(HTTP.into()),
         _ => return Err(UNKNOWN),
     })

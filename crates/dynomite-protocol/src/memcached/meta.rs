@@ -1,8 +1,9 @@
-//! Parses and validates the line of a meta command.
+//! Parses and validates the line of a memcached meta command (`mg`, `ms`, `md` or `ma`).
 //!
-//! The engine needs a reply to every command, so it never sends the flag `q` to a store. It also
-//! leaves out `b` and `O`, and always adds `k`, so that it can check the key in the reply.
-//! [`MetaForm`] builds the client's reply from the store's reply.
+//! The engine needs a reply to every command, so it never sends the flag `q` (quiet) to a store. It
+//! also leaves out `b` (base64 key) and `O` (opaque token). It always adds `k` (return the key), so
+//! that it can check the key in the reply. [`MetaForm`] builds the client's reply from the store's
+//! reply.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -20,18 +21,18 @@ const BAD_FLAG: &str = "CLIENT_ERROR invalid flag\r\n";
 const DUPLICATE: &str = "CLIENT_ERROR duplicate flag\r\n";
 const LONG_OPAQUE: &str = "CLIENT_ERROR opaque token too long\r\n";
 
-/// A binary key that is invalid in a classic command is stored as this prefix plus its base64,
-/// which has at most 248 bytes. So replication and warm-ups see only plain keys, even in older
-/// releases.
+/// The prefix for storing binary keys, which meta commands can send in base64. If such a key would
+/// be invalid in a classic command, it is stored as this prefix plus its base64 text (at most 248
+/// bytes). So replication and warm-ups see only plain keys, even in older releases.
 const ENCODED_KEY_PREFIX: &[u8] = b"\x01=";
 
-/// An `mg` that reads state which is local to each store, such as a CAS number or the right to
-/// recache.
+/// An `mg` that reads state which differs between the replicas' stores, such as a CAS number or
+/// which client may recache the item.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Inspection {
     pub key: Bytes,
     pub line: Bytes,
-    /// Whether the read protects the item from eviction.
+    /// Whether the read counts as a use of the item, which delays its eviction.
     pub is_use: bool,
 }
 
@@ -97,7 +98,8 @@ fn request(verb: Verb, args: &[&[u8]], length: Option<usize>) -> Result<Request,
         ([key, flags @ ..], None) if verb != Verb::Set => (*key, flags, String::new()),
         _ => return Err(BAD_LINE.into()),
     };
-    // A flag may appear only once, which bounds this loop and the store's line.
+    // Reject a repeated flag. That also limits the length of this loop, and of the line that the
+    // store gets.
     for (index, flag) in flags.iter().enumerate() {
         if flags[..index].iter().any(|earlier| earlier[0] == flag[0]) {
             return Err(DUPLICATE.into());
@@ -129,7 +131,7 @@ fn request(verb: Verb, args: &[&[u8]], length: Option<usize>) -> Result<Request,
 
 /// Checks a flag, and appends it in normalised form if the store needs the flag.
 fn write_flag(verb: Verb, letter: char, token: &[u8], out: &mut String) -> Result<(), Bytes> {
-    // These are hints for a proxy, which memcached ignores too.
+    // Ignore the flags `P` and `L`. They are hints for a proxy, and memcached ignores them too.
     if matches!(letter, 'P' | 'L') {
         return Ok(());
     }
@@ -138,9 +140,9 @@ fn write_flag(verb: Verb, letter: char, token: &[u8], out: &mut String) -> Resul
     }
     let plain = match (verb, letter, token) {
         (_, 'O', _) if token.len() > MAX_OPAQUE => return Err(LONG_OPAQUE.into()),
-        // The flag `I` (mark as stale) is dropped, because replicas and warm-ups would lose the
-        // mark and serve the item as fresh. So `md` with `I` deletes the item, as if the store had
-        // then evicted it. And `ms` with `I` stores nothing if its CAS number is old.
+        // Drop the flag `I` (mark as stale), because replication and warm-ups would lose the mark
+        // and serve the item as fresh. So `md` with `I` deletes the item, as if the store had then
+        // evicted it. And `ms` with `I` stores nothing if its CAS number is old.
         (_, 'O', _) | (_, 'b' | 'k' | 'q' | 'I', []) => return Ok(()),
         (Verb::Delete, 'T', _) if lifetime_of(token).is_some() => return Ok(()),
         (_, 'N' | 'R' | 'T', _) => lifetime_of(token).map(|it| it.to_string()),
@@ -153,7 +155,7 @@ fn write_flag(verb: Verb, letter: char, token: &[u8], out: &mut String) -> Resul
         (_, 'a'..='z', []) => Some(String::new()),
         _ => None,
     };
-    // Writing to memory cannot fail.
+    // Ignore the result, because writing to a `String` cannot fail.
     let _ = write!(out, " {letter}{}", plain.ok_or(BAD_TOKEN)?);
     Ok(())
 }
@@ -162,7 +164,8 @@ fn stored_key(sent: &[u8], is_base64: bool) -> Result<Cow<'_, [u8]>, &'static st
     if !is_base64 {
         return Ok(sent.into());
     }
-    // The decoder accepts only one spelling of a key.
+    // The decoder accepts only canonical base64, so the same binary key always gives the same
+    // stored key.
     let key = STANDARD.decode(sent).map_err(|_| BAD_KEY)?;
     Ok(if is_key(&key) {
         key.into()

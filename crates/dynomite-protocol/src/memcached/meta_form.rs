@@ -63,7 +63,9 @@ impl MetaForm {
         self.letters.contains(&letter)
     }
 
-    /// `value` has the digits of the size, and the data. `returned` gives the store's token for a flag.
+    /// Builds a reply with the return code `code`, and the flags that the client asked for. `value`
+    /// has the value's size as digits, and its data. `returned` looks up what the store returned
+    /// for a flag.
     fn compose<'a>(
         &'a self,
         code: &[u8],
@@ -84,7 +86,8 @@ impl MetaForm {
             out.put_u8(b' ');
             out.put_slice(size);
         }
-        // A store adds the flags `Z`, `X` and `W` unasked, to say which client recaches the item.
+        // Also pass on the flags `Z`, `X` and `W`. A store adds them unasked, to say which client
+        // should recache the item.
         for &letter in self.letters.iter().chain(b"ZXW") {
             let token = match letter {
                 b'k' => Some(&self.key[..]),

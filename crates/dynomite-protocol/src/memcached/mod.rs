@@ -1,4 +1,4 @@
-//! memcached's text protocol.
+//! Parses requests and replies of memcached's text protocol.
 //!
 //! | files | contents |
 //! |---|---|
@@ -18,22 +18,23 @@ pub use meta::Inspection;
 pub use meta_form::MetaForm;
 pub use parser::RequestParser;
 
-/// Bytes of a key, as in memcached.
+/// The maximum length of a key in bytes, as in memcached.
 pub const MAX_KEY: usize = 250;
 
-/// Bytes of a command line. Only a `get` of many keys comes near it.
+/// The maximum length of a command line in bytes. Only a `get` of many keys comes near it.
 pub const MAX_COMMAND_LINE: usize = 1024 * 1024;
 
-/// Keys of one `gat`. Each is a write of its own, and carries its value to all replicas.
+/// The maximum number of keys in one `gat`. Each key becomes a separate write, which sends the
+/// key's value to all replicas.
 pub const MAX_TOUCHED_KEYS: usize = 256;
 
-/// Bytes of the token that the flag `O` of a meta command returns.
+/// The maximum length of the opaque value that a meta command echoes with the flag `O`.
 pub const MAX_OPAQUE: usize = 32;
 
 /// memcached reads an expiry time above this many seconds as a Unix time, not as a TTL.
 pub const MAX_RELATIVE_TTL_SECONDS: u64 = 30 * 24 * 60 * 60;
 
-/// The words of one line, which may include its line end.
+/// Splits a line at its spaces. A trailing line end is ignored.
 pub fn words(line: &[u8]) -> impl Iterator<Item = &[u8]> + Clone {
     let line = line.strip_suffix(b"\n").unwrap_or(line);
     let line = line.strip_suffix(b"\r").unwrap_or(line);
@@ -41,7 +42,8 @@ pub fn words(line: &[u8]) -> impl Iterator<Item = &[u8]> + Clone {
         .filter(|word| !word.is_empty())
 }
 
-/// Like memcached, this accepts most control characters. NUL and CR could end a store's line.
+/// Whether these bytes are a valid key. Like memcached, this accepts most control characters. It
+/// rejects NUL and CR, because a store could take them as the end of the command line.
 pub fn is_key(key: &[u8]) -> bool {
     (1..=MAX_KEY).contains(&key.len())
         && !key
@@ -49,7 +51,7 @@ pub fn is_key(key: &[u8]) -> bool {
             .any(|byte| matches!(byte, 0 | b'\r' | b'\n' | b' '))
 }
 
-/// A decimal number that fits its type.
+/// Parses a decimal number; `None` if it is malformed or does not fit `T`.
 pub fn number<T: std::str::FromStr>(word: &[u8]) -> Option<T> {
     std::str::from_utf8(word).ok()?.parse().ok()
 }

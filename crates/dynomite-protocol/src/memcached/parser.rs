@@ -1,4 +1,4 @@
-//! Finds a client's requests in a stream.
+//! Splits the byte stream from a memcached client into requests.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use memchr::memchr;
@@ -9,8 +9,8 @@ use super::command::{self, ChangeKind, Command, Request, TOO_LARGE};
 const BAD_DATA: &str = "CLIENT_ERROR bad data chunk\r\n";
 const LONG_LINE: &str =
     "CLIENT_ERROR Dynomite: the line is longer than 1 MiB: ask for fewer keys at once\r\n";
-/// The error for a Redis client. Its code is not `ERR`, because the engine would translate that
-/// code into a memcached error.
+/// The error for a Redis client that connects to a memcached ring. Its code is not `ERR`, because
+/// the engine would translate that code into a memcached error.
 const NOT_REDIS: &str = "-DENIED Dynomite: this ring's store is memcached: \
                          connect with a client of memcached's text protocol\r\n";
 const NOT_BINARY: &str =
@@ -24,7 +24,8 @@ const BINARY_HEADER: usize = 24;
 /// error reply.
 #[derive(Debug, Default)]
 pub struct RequestParser {
-    /// The first line has shown that the client speaks this protocol.
+    /// Whether the first bytes have shown that the client speaks the text protocol, and not RESP or
+    /// the binary protocol.
     has_begun: bool,
     /// How many bytes of the buffer have already been searched for a line end.
     searched: usize,
@@ -33,8 +34,9 @@ pub struct RequestParser {
 }
 
 impl RequestParser {
-    /// Takes one request from the front of `buffer`, or `None` when it has not fully arrived. A value
-    /// above `max_value` bytes, or behind an invalid line, is dropped as it arrives.
+    /// Takes one request from the front of `buffer`; `None` if it has not fully arrived. A value is
+    /// discarded as it arrives if it is larger than `max_value` bytes, or if its command line was
+    /// invalid.
     pub fn parse(&mut self, buffer: &mut BytesMut, max_value: usize) -> Option<Request> {
         if self.incomplete.is_some() {
             return self.take_value(buffer);
@@ -91,8 +93,9 @@ impl RequestParser {
     }
 }
 
-/// A response with the status "not supported". It repeats the request's opcode and opaque number,
-/// without which a client would not show the text.
+/// Builds the "not supported" response for a client of the binary protocol. The response repeats
+/// the request's opcode and opaque number, because the client would otherwise not show the error
+/// text.
 fn binary_error(header: &[u8; BINARY_HEADER]) -> Bytes {
     let mut out = BytesMut::from(&[0x81, header[1], 0, 0, 0, 0, 0, 0x83][..]);
     out.put_uint(NOT_BINARY.len() as u64, 4);

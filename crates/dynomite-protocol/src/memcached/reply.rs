@@ -1,4 +1,4 @@
-//! Finds a store's replies in a stream, and reads their items.
+//! Splits the byte stream from a memcached store into replies, and reads the items in them.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use memchr::memchr;
@@ -8,12 +8,12 @@ use crate::limits::MAX_LINE;
 
 pub const END: &[u8] = b"END\r\n";
 
-/// Replaces a reply that is too large.
+/// The error that a client gets in place of a reply that is too large.
 ///
 /// Executed: yes.
 pub const TOO_LARGE: &[u8] = b"SERVER_ERROR Dynomite: the answer is too large to be passed on: ask for fewer keys at once\r\n";
 
-/// A line after which replies can no longer be matched with their requests.
+/// The store has sent a line after which its replies can no longer be matched with their requests.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("unexpected reply of memcached")]
 pub struct BrokenReply;
@@ -21,11 +21,12 @@ pub struct BrokenReply;
 /// An incremental parser of the replies to classic commands and meta commands.
 #[derive(Debug, Default)]
 pub struct ReplyParser {
-    /// Where the next line begins. That may be beyond the bytes that have arrived.
+    /// The offset in the buffer at which the next line begins. It may be beyond the bytes that have
+    /// arrived.
     position: usize,
-    /// The reply ends at `position`.
+    /// Whether the reply's last line has been seen, so that the reply ends at `position`.
     has_end: bool,
-    /// The reply is too large: its bytes are dropped as they arrive.
+    /// Whether the reply is too large, so that its bytes are discarded as they arrive.
     dropping: bool,
     /// The number of `VALUE` lines before `position`; `last_hits` is their number in the last
     /// complete reply.
@@ -78,7 +79,8 @@ impl ReplyParser {
         self.last_hits
     }
 
-    /// Moves past a line and its value.
+    /// Advances `position` past a line and its value. `None` if the line makes the connection
+    /// unusable.
     fn pass(&mut self, line: &[u8]) -> Option<()> {
         let (data, is_last) = if line.starts_with(b"VALUE ") {
             self.hits += 1;
@@ -88,7 +90,8 @@ impl ReplyParser {
         } else if line.starts_with(b"ERROR")
             || line.starts_with(b"SERVER_ERROR out of memory writing")
         {
-            // With the second error, memcached also drops its unsent replies to earlier requests.
+            // Treat the connection as broken. With the out-of-memory error, memcached also drops
+            // its unsent replies to earlier requests.
             return None;
         } else {
             (
@@ -110,7 +113,7 @@ impl ReplyParser {
     }
 }
 
-/// The first line, with its end.
+/// The first line of `bytes`, including its line end.
 pub fn first_line(bytes: &[u8]) -> Option<&[u8]> {
     memchr(b'\n', bytes).map(|end| &bytes[..=end])
 }
@@ -123,11 +126,11 @@ pub fn is_error(reply: &[u8]) -> bool {
     reply.starts_with(b"SERVER_ERROR") || reply.starts_with(b"CLIENT_ERROR")
 }
 
-/// One hit in the reply to a retrieval.
+/// One key that was found, in the reply to a `get` or a similar command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Item<'a> {
     pub key: &'a [u8],
-    /// The `VALUE` line, with its end.
+    /// The `VALUE` line, including its line end.
     pub line: &'a [u8],
     /// The value, with its line end.
     pub data: &'a [u8],

@@ -26,7 +26,7 @@ fn parse(stream: &[u8], piece: usize) -> Vec<Request> {
     found
 }
 
-/// What a store gets for a command.
+/// The bytes that the engine sends to a store for a command.
 fn for_store(command: &Command) -> Option<Vec<u8>> {
     match command {
         Command::Get(line) | Command::Gets(line) | Command::Stats(line) => Some(line.to_vec()),
@@ -164,7 +164,7 @@ fn a_meta_command_gets_its_own_flags_back_and_q_hides_no_failure() {
     }
 }
 
-/// Lines that are often valid, and otherwise nearly so.
+/// Generates streams of command lines that are often valid, and otherwise nearly valid.
 fn streams() -> impl Strategy<Value = Vec<u8>> {
     let names: Vec<_> = "get gets gat set cas append delete incr touch stats ms"
         .split(' ')

@@ -1,5 +1,5 @@
-//! Converts a dumped value to another RDB version: decodes it, and writes it in the simplest
-//! encoding.
+//! Converts a `DUMP` payload to another RDB version. It decodes the value, and writes it again in
+//! the simplest encoding.
 //!
 //! Changing only the version number would not work. Redis and Valkey give the same type byte
 //! different meanings, and a store crashes on a listpack whose
@@ -9,8 +9,8 @@ use super::value_reader::TimedHash;
 use super::{Collection, Dump, DumpWriter, ValueReader, stream};
 use crate::store::Format;
 
-/// Why a value cannot be converted for the target store. The text follows the words "cannot take"
-/// in a message.
+/// Why a value cannot be converted for the target store. Each error text is a noun phrase, because
+/// messages put it after the words "cannot take".
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
     #[error("TTLs of hash fields")]
@@ -57,8 +57,8 @@ impl Conversion {
             .ok_or(Obstacle::Damaged)
     }
 
-    /// Converts the payload of `FUNCTION DUMP`. `None` if there are no libraries, and the target
-    /// has no functions.
+    /// Converts the payload of `FUNCTION DUMP`. Returns `None` if the target store does not support
+    /// functions, and the payload has no libraries.
     pub fn libraries(&self, dump: Dump<'_>) -> Result<Option<Vec<u8>>, Obstacle> {
         let mut texts = dump.libraries(self.room).ok_or(Obstacle::Damaged)?;
         if !self.target.has_functions() {
@@ -75,8 +75,8 @@ impl Conversion {
         Ok(Some(to.finish(self.target)))
     }
 
-    /// Converts one value. The source format may be newer than any that we know, because a vendor
-    /// never changes the meaning of a type byte.
+    /// Converts one value. This works even if the source's RDB version is newer than any that we
+    /// know, because neither Redis nor Valkey changes the meaning of its own type bytes.
     fn write(
         &self,
         source: Format,
@@ -138,8 +138,8 @@ impl Conversion {
     }
 }
 
-/// The type byte that every RDB version has for this collection. A store packs a small collection
-/// again when it loads it.
+/// The type byte of a collection's plain encoding, which every RDB version supports. Using it costs
+/// no memory, because a store packs a small collection again when it loads it.
 fn plain_encoding(collection: Collection) -> u8 {
     match collection {
         Collection::List => 1,
@@ -181,8 +181,8 @@ mod tests {
 
     const NEWEST: Format = Format::Redis(14);
 
-    /// A hash with field TTLs in both encodings, and a stream with a group, as Redis 8.8 dumps
-    /// them.
+    /// `DUMP` payloads recorded from Redis 8.8: a hash with field TTLs in both encodings, and a
+    /// stream with a consumer group.
     const RECORDED: [&str; 3] = [
         "197006fecaa20100001d1d00000006008166020101f47006fecaa20100000981670202010001ff",
         "187006fecaa201000002010166c001000167c3094046017878e03900017878",

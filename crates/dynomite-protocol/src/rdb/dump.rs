@@ -1,4 +1,4 @@
-//! The payloads of `DUMP` and of `FUNCTION DUMP`.
+//! Reads and writes the payloads of `DUMP` and of `FUNCTION DUMP`.
 //!
 //! ```text
 //!   type, value          format (2 bytes)   checksum (8 bytes)
@@ -27,8 +27,8 @@ impl<'a> Dump<'a> {
     /// Reads only the payload's footer, which has the format and the checksum.
     pub fn of(payload: &'a [u8]) -> Option<Self> {
         let (checked, checksum) = payload.split_last_chunk()?;
-        // No RDB version has reached 256, so the second byte must be 0. That keeps plain text from
-        // being mistaken for a payload.
+        // Require the version's high byte to be 0, because no RDB version has reached 256. That
+        // keeps plain text from being mistaken for a payload.
         let format = match *checked.last_chunk()? {
             [number @ ..80, 0] => Format::Redis(number.into()),
             [number, 0] => Format::Valkey(number.into()),
@@ -45,7 +45,8 @@ impl<'a> Dump<'a> {
         self.format
     }
 
-    /// `None` if the checksum is wrong.
+    /// A reader for the payload's content; `None` if the checksum is wrong. `room` limits the
+    /// decompressed size, in bytes.
     pub(super) fn reader(self, room: usize) -> Option<ValueReader<'a>> {
         let content = &self.checked[..self.checked.len() - 2];
         (checksum(self.checked) == self.checksum).then(|| ValueReader::new(content, room))

@@ -1,10 +1,11 @@
-//! Streaming decompression of LZF, which consists of literals and back-references of at most 8 KiB.
+//! Decompresses LZF as a stream. LZF consists of literals, and of back-references that reach at
+//! most 8 KiB back.
 
 /// Why compressed bytes are invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LzfError(pub &'static str);
 
-/// How far back a reference reaches at most.
+/// The maximum distance of a back-reference, in bytes.
 const REACH: usize = 1 << 13;
 
 /// At this size, the retained output is trimmed to the part that back-references can still reach.
@@ -20,7 +21,7 @@ enum LzfState {
     Literal {
         left: usize,
     },
-    /// The length continues in the next byte.
+    /// The next byte extends the length of a back-reference.
     LongLength {
         high: usize,
     },
@@ -35,10 +36,10 @@ pub struct Lzf {
     state: LzfState,
     produced: u64,
     expected: u64,
-    /// The recent output, if the caller wants the content. Checking lengths and references does not
-    /// need it.
+    /// The recent output. `None` if the caller only validates the input, because checking lengths
+    /// and references needs no output.
     output: Option<Vec<u8>>,
-    /// How much of `output` was handed out.
+    /// How many bytes of `output` have been returned by `take`.
     taken: usize,
 }
 
@@ -55,7 +56,8 @@ impl Lzf {
         }
     }
 
-    /// Decompresses at most [`PIECE`] bytes. [`take`](Self::take) returns the output.
+    /// Decompresses `bytes`, which should be at most [`PIECE`] long. [`take`](Self::take) returns
+    /// the output.
     pub fn push(&mut self, mut bytes: &[u8]) -> Result<(), LzfError> {
         while let Some((&first, rest)) = bytes.split_first() {
             let byte = usize::from(first);
@@ -144,7 +146,7 @@ impl Lzf {
     }
 }
 
-/// Unpacks a complete input.
+/// Decompresses a complete input, which must expand to `length` bytes.
 pub(super) fn unpack(compressed: &[u8], length: u64) -> Option<Vec<u8>> {
     let mut lzf = Lzf::new(length, true);
     let mut output = Vec::new();
@@ -177,7 +179,9 @@ mod tests {
 
     #[test]
     fn literals_and_references_unpack_in_any_pieces() {
-        // "abc", then 9 bytes from 3 back, then 300 (7 + 255 + 2 = 264 and 36) from 1 back.
+        // The input encodes the literal "abc", then 9 bytes copied from 3 back, then 300 bytes
+        // copied from 1 back. Those 300 take two references, of 264 bytes (7 + 255 + 2) and of 36
+        // bytes.
         let compressed = [
             2,
             b'a',

@@ -1,4 +1,4 @@
-//! Values in the RDB format. Whole files are read by `dynomite-snapshot`.
+//! Reads and converts single values in the RDB format. Whole files are read by `dynomite-snapshot`.
 //!
 //! | files, in reading order | contents |
 //! |---|---|

@@ -1,6 +1,6 @@
-//! Collections that are packed into one string: listpacks, ziplists and intsets.
+//! Decodes the collections that Redis packs into one string: listpacks, ziplists and intsets.
 
-/// See [`length_behind`].
+/// The lengths of listpack elements that store releases encode differently. See [`length_behind`].
 const AMBIGUOUS_LENGTHS: [u64; 3] = [16_383, 2_097_151, 268_435_455];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +29,8 @@ pub fn listpack_head(held: &[u8]) -> Result<Option<(u64, u64)>, UnknownEncoding>
     })
 }
 
-/// Like [`listpack_head`], for the bytes after the previous element's length.
+/// Like [`listpack_head`], for a ziplist element. `held` must start after the field with the
+/// previous element's length.
 pub fn ziplist_encoding(held: &[u8]) -> Result<Option<(u64, u64)>, UnknownEncoding> {
     let Some(&first) = held.first() else {
         return Ok(None);
@@ -52,11 +53,12 @@ pub fn ziplist_encoding(held: &[u8]) -> Result<Option<(u64, u64)>, UnknownEncodi
     })
 }
 
-/// The trailing length of a listpack element, which is read backwards. Each byte has seven bits,
-/// and all but the first byte have the high bit set.
+/// Encodes the length that follows a listpack element, and returns the bytes and their count. Redis
+/// reads this length backwards. Each byte has seven bits, and all but the first byte have the high
+/// bit set.
 ///
 /// For three particular lengths, older releases write a leading zero byte, and Redis 8.8 and Valkey
-/// 9.1 do not. The `first` byte shows which form is used.
+/// 9.1 do not. `first` is the first byte of the length as it was stored, and selects the form.
 pub fn length_behind(length: u64, first: u8) -> ([u8; 5], usize) {
     let count = match length {
         0..=127 => 1,
@@ -74,13 +76,13 @@ pub fn length_behind(length: u64, first: u8) -> ([u8; 5], usize) {
     (bytes, count)
 }
 
-/// Whether store releases encode this element's trailing length differently. The header of such an
-/// element has five bytes.
+/// Whether store releases differ in how they encode the length that follows this listpack element.
+/// The check adds five bytes, which is the header size of so large an element.
 pub(super) fn is_ambiguous(element: &[u8]) -> bool {
     AMBIGUOUS_LENGTHS.contains(&(element.len() as u64 + 5))
 }
 
-/// A signed little-endian number of up to eight bytes.
+/// Decodes a signed little-endian number of up to eight bytes.
 pub(super) fn little(bytes: &[u8]) -> i64 {
     let bytes_of = bytes.iter().rev();
     let number = bytes_of.fold(0_u64, |number, &byte| number << 8 | u64::from(byte));
@@ -124,7 +126,8 @@ pub(super) fn listpack(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
         all.push(match first {
             0..0x80 => digits(i64::from(first)),
             0xc0..0xe0 => {
-                // 13 bits, the highest of which is the sign.
+                // The number has 13 bits, of which the highest is the sign. The two shifts extend
+                // that sign.
                 let number = i64::from(first & 0x1f) << 8 | i64::from(*content.first()?);
                 digits(number << 51 >> 51)
             }

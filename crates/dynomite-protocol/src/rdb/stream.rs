@@ -11,7 +11,8 @@ pub const DEFAULT_PRODUCER_LIMIT: u8 = 100;
 const ID_BYTES: usize = 16;
 const TIME_BYTES: usize = 8;
 
-/// Each layout is named after what it adds, and has its own type byte.
+/// The RDB encodings of a stream, oldest first. Each is named after what it adds, and its value is
+/// its RDB type byte.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Layout {
     First = 15,
@@ -72,16 +73,19 @@ struct Rewriter<'a, 'b> {
 impl Rewriter<'_, '_> {
     fn stream(&mut self) -> Result<(), Obstacle> {
         for _ in 0..self.number(Layout::First)? {
-            // In every layout, a stream node consists of its first id and a listpack.
+            // Copy one listpack node of the stream. In every layout, it consists of its first ID
+            // and the listpack.
             self.text()?;
             let elements = listpack(&self.text()?).ok_or(Obstacle::Damaged)?;
-            // The RDB version does not show which encoding of this element's length the target
-            // needs, and the wrong encoding would crash it.
+            // Refuse an element whose length is encoded differently by different store releases.
+            // The RDB version does not show which encoding the target needs, and the wrong one
+            // would crash it.
             if let Some(element) = elements.iter().find(|it| is_ambiguous(it)) {
                 return Err(Obstacle::AmbiguousLength(element.len()));
             }
         }
-        // The length and the last id; then the first id, the greatest deleted id and the added entries.
+        // Copy the stream's length and its last ID (3 numbers). Then copy its first ID, its
+        // greatest deleted ID and the count of added entries (5 numbers).
         self.numbers(3, Layout::First)?;
         self.numbers(5, Layout::Counters)?;
         for _ in 0..self.number(Layout::First)? {
@@ -91,7 +95,7 @@ impl Rewriter<'_, '_> {
     }
 
     fn group(&mut self) -> Result<(), Obstacle> {
-        // The name, the last delivered id, and the entries that were read.
+        // Copy the consumer group's name, its last delivered ID, and its count of entries read.
         self.text()?;
         self.numbers(2, Layout::First)?;
         self.number(Layout::Counters)?;

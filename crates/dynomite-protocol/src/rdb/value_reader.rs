@@ -1,5 +1,5 @@
-//! Decodes a value that is completely in memory. `None` means that the value is corrupt or too
-//! large.
+//! Decodes an RDB value that is completely in memory. The functions return `None` if the value is
+//! corrupt or too large.
 
 use super::lzf::unpack;
 use super::packed::{digits, intset, listpack, little, ziplist};
@@ -14,7 +14,8 @@ pub enum Collection {
 }
 
 impl Collection {
-    /// The collection for a type byte. A hash with field TTLs has other type bytes.
+    /// The kind of collection that an RDB type byte stands for. `None` for any other type,
+    /// including a hash with field TTLs.
     pub fn of(encoding: u8) -> Option<Self> {
         match encoding {
             1 | 10 | 14 | 18 => Some(Self::List),
@@ -34,12 +35,12 @@ impl Collection {
     }
 }
 
-/// The unread rest of a value.
+/// Reads an RDB value from front to back.
 #[derive(Clone)]
 pub struct ValueReader<'a> {
     bytes: &'a [u8],
-    /// The remaining budget for decompressed bytes; `None` once a compressed string has exceeded
-    /// it.
+    /// How many more bytes the value's compressed strings may expand to; `None` once a string has
+    /// exceeded this limit.
     room: Option<usize>,
 }
 
@@ -116,7 +117,8 @@ impl<'a> ValueReader<'a> {
         }
     }
 
-    /// Calls `take` with each string of a [`Collection`]. A value or a score follows its member.
+    /// Calls `take` with each string of a [`Collection`]. For a hash, each field is followed by its
+    /// value. For a sorted set, each member is followed by its score.
     pub fn elements(
         &mut self,
         encoding: u8,

@@ -1,4 +1,4 @@
-//! Lines that end in CR LF, and the numbers in them.
+//! Finds RESP lines, which end in CR LF, and parses the numbers in them.
 
 use super::ProtocolError;
 

@@ -1,4 +1,5 @@
-//! RESP2: incremental parsers for requests and replies, and the few writers a proxy needs.
+//! Parses RESP2 requests and replies incrementally, and has the few functions for writing RESP that
+//! a proxy needs.
 
 mod line;
 pub mod reply;

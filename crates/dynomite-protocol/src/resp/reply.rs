@@ -1,4 +1,4 @@
-//! Replies: finds where each ends, and reads its parts.
+//! Finds where each RESP reply ends in a byte stream, and reads the parts of a reply.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use memchr::memchr;
@@ -6,18 +6,19 @@ use memchr::memchr;
 use super::{ProtocolError, line};
 use crate::limits::MAX_LENGTH_LINE;
 
-/// Replaces a reply that is too large. It must not look like an error that is worth retrying on
-/// another node: the request was executed, and another store would give the same reply.
+/// The error that a client gets in place of a reply that is too large. It must not look like an
+/// error that is worth retrying on another node. The request was executed, and another store would
+/// give the same reply.
 ///
 /// Executed: yes. Do not repeat a write. Read large values in smaller pieces.
 pub const TOO_LARGE: &[u8] = b"-ERR Dynomite: The request was executed, but its answer is too \
     large to be passed on: ask for less at once\r\n";
 
-/// Marks a reply as RESP3 on its way from a store to a client. The mark is an empty RESP3
-/// attribute, so mark and reply together are one valid reply.
+/// A prefix that marks a reply as RESP3 on its way from a store to a client. The prefix is an empty
+/// RESP3 attribute, so prefix and reply together are still one valid reply.
 const RESP3_MARK: &[u8] = b"|0\r\n";
 
-/// The part of a reply at the parser's position.
+/// What the parser expects next within a reply.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Inside {
     /// The first byte of an element.
@@ -27,7 +28,7 @@ enum Inside {
     Text,
     /// A bulk string, with this many bytes left.
     String(usize),
-    /// The end of a text or a string.
+    /// The CR LF that ends a line or a bulk string.
     End,
 }
 
@@ -38,9 +39,9 @@ enum Inside {
 pub struct ReplyParser {
     position: usize,
     inside: Inside,
-    /// Elements after the current element, at any depth.
+    /// How many elements of the reply follow the current element, at any depth.
     left: u64,
-    /// The reply is too large: its bytes are dropped as they arrive.
+    /// Whether the reply is too large, so that its bytes are discarded as they arrive.
     dropping: bool,
 }
 
@@ -94,8 +95,8 @@ impl ReplyParser {
         Ok(false)
     }
 
-    /// Advances past the current element, or past the head of an array. Returns false if bytes are
-    /// missing.
+    /// Advances past the current element. For an array, advances only past its header line. Returns
+    /// false if bytes are missing.
     fn element(&mut self, bytes: &[u8]) -> Result<bool, ProtocolError> {
         loop {
             let rest = &bytes[self.position..];
@@ -151,17 +152,17 @@ impl ReplyParser {
     }
 }
 
-/// The first line of an element that begins with a number.
+/// The header line of a RESP element that has a number, such as `$5` or `*3`.
 struct ElementHead {
-    /// Bytes of the line.
+    /// The length of the header line in bytes.
     length: usize,
-    /// Bytes of the string that follows.
+    /// The length of the string that follows the line, if one does.
     string: Option<usize>,
-    /// Elements that follow as parts of this one.
+    /// The number of elements that follow as children of this element.
     children: u64,
 }
 
-/// Reads a head from the front of `bytes`; `None` when it has not fully arrived.
+/// Reads an element's header line from the front of `bytes`; `None` if it has not fully arrived.
 fn head(kind: u8, bytes: &[u8]) -> Result<Option<ElementHead>, ProtocolError> {
     if let (b'$', Some((string, length))) = (kind, line::short_length(bytes, 1)) {
         return Ok(Some(ElementHead {
@@ -186,8 +187,8 @@ fn head(kind: u8, bytes: &[u8]) -> Result<Option<ElementHead>, ProtocolError> {
     let digits = &bytes[1..found.end];
     match (kind, line::number(digits)) {
         (b':', Some(_)) | (_, Some(-1)) => {}
-        // Kvrocks reports sizes as unsigned numbers. For a corrupt key they wrap around, and exceed
-        // an `i64`.
+        // Accept an integer that exceeds an `i64`. Kvrocks reports sizes as unsigned numbers, and
+        // for a corrupt key they wrap around to huge values.
         (b':', None) if !digits.is_empty() && digits.iter().all(u8::is_ascii_digit) => {}
         (b'*' | b'~', Some(count)) => head.children = u64::try_from(count).map_err(|_| wrong)?,
         // An attribute has one extra element: the value that it describes, which follows its pairs.
@@ -256,8 +257,8 @@ pub fn elements(reply: &Bytes) -> Option<Vec<Bytes>> {
     Some(found)
 }
 
-/// Splits a reply of any depth into array heads and non-array elements. The reply must come from
-/// [`ReplyParser`].
+/// Splits a reply of any depth into a flat sequence of array header lines and non-array elements.
+/// The reply must come from [`ReplyParser`].
 pub fn pieces(reply: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut parser = ReplyParser::default();
     std::iter::from_fn(move || {

@@ -1,4 +1,4 @@
-//! Requests: an array of bulk strings, or an inline command.
+//! Parses Redis requests. A request is an array of bulk strings, or an inline command.
 
 use bytes::{Buf, Bytes, BytesMut};
 use smallvec::SmallVec;
@@ -14,7 +14,8 @@ struct Span {
 }
 
 impl Span {
-    /// Requests are limited far below 4 GiB by [`RequestParser::parse`].
+    /// The numbers always fit into 32 bits, because [`RequestParser::parse`] limits a request to
+    /// less than 4 GiB.
     fn new(start: usize, length: usize) -> Self {
         Self {
             start: u32::try_from(start).unwrap_or(u32::MAX),
@@ -30,7 +31,7 @@ pub struct Request {
     args: SmallVec<Span, 6>,
 }
 
-// Not derived, because the arguments are users' data.
+// `Debug` is written by hand and prints only lengths, because the arguments are users' data.
 impl std::fmt::Debug for Request {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let lengths = self.args.iter().map(|it| it.length);
@@ -116,10 +117,10 @@ impl Request {
 pub struct RequestParser {
     position: usize,
     expected: usize,
-    /// The end of the argument that has begun to arrive.
+    /// The offset in the buffer at which the partly received argument will end.
     awaited: usize,
     args: SmallVec<Span, 6>,
-    /// The request is too large: its bytes are dropped as they arrive.
+    /// Set if the request is too large. Its bytes are then discarded as they arrive.
     skipped: Option<Skipped>,
 }
 
@@ -272,7 +273,7 @@ impl RequestParser {
     }
 }
 
-/// The length of an argument. A length that no store would accept is a protocol error.
+/// Parses the length of an argument. A length that no store would accept is a protocol error.
 fn bulk_length(digits: &[u8]) -> Result<usize, ProtocolError> {
     line::number(digits)
         .and_then(|length| usize::try_from(length).ok())
@@ -286,8 +287,8 @@ enum Inline {
     Request(Request),
 }
 
-/// An inline command: arguments on one line, as a user types them or as `redis-cli --pipe` sends
-/// them from a file.
+/// Parses an inline command, which has its arguments on one line. Users type such commands, and
+/// `redis-cli --pipe` may send them from a file.
 fn inline(buffer: &mut BytesMut) -> Result<Inline, ProtocolError> {
     let window = &buffer[..buffer.len().min(MAX_LINE)];
     let Some(length) = window.iter().position(|&byte| byte == b'\n') else {
@@ -304,8 +305,8 @@ fn inline(buffer: &mut BytesMut) -> Result<Inline, ProtocolError> {
     Ok(Inline::Request(Request::from_args(&words)))
 }
 
-/// The arguments of a line. An argument may be quoted, with escapes between `"` and with `\'`
-/// between `'`.
+/// Splits an inline command into its arguments. An argument in double quotes may contain backslash
+/// escapes. In single quotes, the only escape is `\'`.
 fn words(line: &[u8]) -> Result<Vec<Vec<u8>>, ProtocolError> {
     let mut words = Vec::new();
     let mut rest = line.trim_ascii_start();

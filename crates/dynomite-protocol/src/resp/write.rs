@@ -1,10 +1,10 @@
-//! Writers of replies and requests.
+//! Encodes replies and requests in RESP.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 pub const OK: Bytes = Bytes::from_static(b"+OK\r\n");
 
-/// A number in decimal, written at the end of `buffer`.
+/// Writes a number in decimal at the end of `buffer`, and returns those digits.
 pub(crate) fn digits(mut number: u64, buffer: &mut [u8; 20]) -> &[u8] {
     let mut at = buffer.len();
     loop {
@@ -34,7 +34,8 @@ pub fn array(out: &mut BytesMut, length: usize) {
     header(out, b'*', count(length));
 }
 
-/// Appends the head of an aggregate of RESP3, such as `>` for a push or `%` for a map.
+/// Appends the header line of a RESP3 aggregate. `kind` is its type byte, such as `>` for a push or
+/// `%` for a map.
 pub fn aggregate(out: &mut BytesMut, kind: u8, length: usize) {
     header(out, kind, count(length));
 }
@@ -53,7 +54,7 @@ pub fn strings_reply<T: AsRef<[u8]>>(elements: impl IntoIterator<Item = T>) -> B
     out.freeze()
 }
 
-/// Appends the head of a bulk string; its bytes and CR LF must follow.
+/// Appends the header line of a bulk string. The caller must append the string's bytes and CR LF.
 pub fn bulk_head(out: &mut BytesMut, length: usize) {
     header(out, b'$', count(length));
 }

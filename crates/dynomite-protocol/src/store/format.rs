@@ -1,4 +1,4 @@
-//! Versions of the RDB format, and which store reads which.
+//! Defines the versions of the RDB format, and which store release can read which version.
 
 #[cfg(feature = "serde")]
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -20,12 +20,12 @@ impl Format {
     /// The last format that Redis and Valkey share.
     pub const COMMON: Self = Self::Redis(11);
 
-    /// Reads the header of a known format.
+    /// Parses the header of an RDB file; `None` unless a known store release reads that format.
     pub fn parse(text: &[u8]) -> Option<Self> {
         Self::parse_any(text).filter(|format| format.is_known())
     }
 
-    /// Reads a header, even that of an unknown future format.
+    /// Parses the header of an RDB file, even that of an unknown future format.
     pub fn parse_any(text: &[u8]) -> Option<Self> {
         let number = |digits: &[u8]| -> Option<u16> {
             if !digits.iter().all(u8::is_ascii_digit) {
@@ -44,12 +44,12 @@ impl Format {
         (version >= 1).then_some(Self::Redis(version))
     }
 
-    /// Whether a known release reads the format.
+    /// Whether any known store release reads this format.
     pub fn is_known(self) -> bool {
         RELEASES.iter().any(|(.., format)| format.covers(self))
     }
 
-    /// The stores that read a known format, for messages.
+    /// A phrase for messages that names the store releases which read this format.
     pub fn readers(self) -> String {
         let oldest = |vendor: Vendor| {
             let ((major, minor), _) = vendor.releases().find(|(_, own)| own.covers(self))?;
@@ -77,7 +77,8 @@ impl Format {
         self >= Self::Redis(10)
     }
 
-    /// Whether streams count the entries that were added, and that each group has read.
+    /// Whether streams in this format count the entries that were added, and the entries that each
+    /// consumer group has read.
     pub fn has_stream_counters(self) -> bool {
         self >= Self::Redis(10)
     }
@@ -90,7 +91,7 @@ impl Format {
         self.covers(Self::Redis(13))
     }
 
-    /// Whether eight bytes of checksum follow the end.
+    /// Whether a file in this format ends with an eight-byte checksum.
     pub fn has_checksum(self) -> bool {
         self >= Self::Redis(5)
     }
@@ -126,10 +127,10 @@ impl Release {
     /// Checks that this store can load the data of `writer`.
     ///
     /// # Errors
-    /// When it cannot, or is not known to.
+    /// If this store cannot load that data, or is not known to be able to.
     pub fn reads(self, writer: Self) -> Result<(), Unreadable> {
-        // A warm-up copies memcached with ordinary commands, which every release accepts, so a
-        // downgrade works too.
+        // Allow any two releases of memcached, even a downgrade. A warm-up copies its data with
+        // ordinary commands, which every release accepts.
         let is_upgrade = self.vendor == writer.vendor
             && (self.series >= writer.series || self.vendor == Vendor::Memcached);
         if is_upgrade || !writer.is_unknown() && self.format().covers(writer.format()) {

@@ -1,4 +1,4 @@
-//! A store's answer to `INFO`.
+//! Parses a store's reply to `INFO`.
 
 use memchr::memmem;
 
@@ -10,13 +10,13 @@ use crate::database::{Database, StoreDatabase};
 pub struct Info<'a>(&'a str);
 
 impl<'a> Info<'a> {
-    /// Reads the text, with or without the head of its RESP reply.
+    /// Wraps the text of an `INFO` reply, with or without its RESP header line.
     pub fn parse(text: &'a str) -> Self {
         Self(text)
     }
 
-    /// The value of a field. It searches the text instead of parsing all fields, because a follower
-    /// reads a single field of a fresh `INFO` before each acknowledgement.
+    /// The value of a field. This searches the text instead of parsing all fields, because it must
+    /// be fast. A follower reads one field of a fresh `INFO` before each acknowledgement.
     pub fn text(&self, name: &str) -> &'a str {
         let value = memmem::find_iter(self.0.as_bytes(), name).find_map(|at| {
             let (before, line) = self.0.split_at_checked(at)?;
@@ -50,28 +50,30 @@ impl<'a> Info<'a> {
         count_in(self.text(&format!("errorstat_{word}")), "count")
     }
 
-    /// A count of database 0: `keys`, `expires` or `avg_ttl`.
+    /// A keyspace statistic of database 0. `name` is `keys`, `expires` or `avg_ttl`.
     pub fn count(&self, name: &str) -> u64 {
         count_in(self.text("db0"), name)
     }
 
-    /// The same count of any database of the clients.
+    /// A keyspace statistic, such as `keys`, of one of the databases that clients can select.
     pub fn count_in(&self, database: Database, name: &str) -> u64 {
         count_in(self.text(&format!("db{}", database.in_store())), name)
     }
 
-    /// The sum of a count over all databases of the clients.
+    /// The sum of a keyspace statistic, such as `keys`, over all databases that clients can select.
     pub fn total(&self, name: &str) -> u64 {
         let keyspace = Self(&self.0[self.0.find("# Keyspace").unwrap_or(0)..]);
         Database::all().map(|it| keyspace.count_in(it, name)).sum()
     }
 
-    /// The number of keys in all databases, also in those of the engine.
+    /// The number of keys in all databases, including the databases that the engine reserves for
+    /// itself.
     pub fn all_keys(&self) -> u64 {
         self.numbered("db").map(|line| count_in(line, "keys")).sum()
     }
 
-    /// Whether the store has no keys, apart from one key that may be a follower's applied position.
+    /// Whether the store has no keys. One key in the engine's own database is ignored, because a
+    /// follower keeps its log position there.
     pub fn is_empty(&self) -> bool {
         let records = self.text(&format!("db{}", StoreDatabase::RECORDS));
         self.all_keys() <= count_in(records, "keys").min(1)
@@ -91,7 +93,8 @@ impl<'a> Info<'a> {
         }
     }
 
-    /// Valkey reports its own version next to the Redis version that it is compatible with.
+    /// The store's own version. For Valkey that is not `redis_version`, which is only the Redis
+    /// version that it is compatible with.
     pub fn version(&self) -> &'a str {
         self.text(match self.vendor() {
             Vendor::Redis => "redis_version",
@@ -144,7 +147,8 @@ impl<'a> Info<'a> {
     }
 }
 
-/// One count of a line such as `keys=3,expires=0,avg_ttl=0`.
+/// Reads the number called `name` from a line such as `keys=3,expires=0,avg_ttl=0`; 0 if it is
+/// missing.
 fn count_in(line: &str, name: &str) -> u64 {
     let mut pairs = line.split(',');
     let count = pairs.find_map(|pair| pair.strip_prefix(name)?.strip_prefix('=')?.parse().ok());

@@ -1,4 +1,4 @@
-//! The kinds of store, and what each of them can do.
+//! Defines the kinds of store (Redis, Kvrocks and memcached), and what each of them can do.
 //!
 //! Code should branch on an [`Ability`], never on a kind. The engine and the sidecar match on the
 //! kind only where they select the module that implements it.
@@ -47,8 +47,8 @@ pub enum Ability {
     /// The store can count its keys. Without this ability, a reported number of keys only shows
     /// whether the store is empty.
     KeyCount,
-    /// The store speaks Redis' replication protocol. Without this ability, it never acts as a
-    /// replica of its engine, and its offsets count records instead of bytes.
+    /// The store speaks Redis' replication protocol. Without this ability, the engine never feeds
+    /// it writes through that protocol, and its replication offsets count records instead of bytes.
     RedisReplication,
     /// A running script can be killed. Without this ability, only a restart stops an endless
     /// request.
@@ -57,7 +57,7 @@ pub enum Ability {
 }
 
 impl Ability {
-    /// The name in errors and in the manual.
+    /// The ability's name, as error messages and the manual write it.
     pub fn name(self) -> &'static str {
         match self {
             Self::OneOrder => "one order of writes",
@@ -83,7 +83,7 @@ impl Ability {
     }
 }
 
-/// How a container runs a store.
+/// How to run a kind of store in a container.
 #[derive(Debug)]
 pub struct Program {
     /// The default image. It must never change, because a different image would replace the pods of
@@ -91,23 +91,24 @@ pub struct Program {
     pub image: &'static str,
     /// The program and the arguments that precede the path of the configuration file.
     pub command: &'static [&'static str],
-    /// A prefix for that path. The launcher replaces `@FILE` with the file's lines.
+    /// Text to put before the configuration file's path. With `@`, the program that launches the
+    /// store replaces the argument with the file's lines.
     pub path_prefix: &'static str,
-    /// The command for a dry run of the image, which exits at once. A store with files logs its
-    /// release and then fails on purpose, because Kubernetes reports a container's log only after a
-    /// failure.
+    /// The command that tests an image before a rollout; it exits at once. Redis and Kvrocks are
+    /// made to log their release and then fail on purpose. That is because Kubernetes puts a
+    /// container's log into the pod's status only after a failure.
     pub trial: &'static [&'static str],
-    /// The lowest memory limit that is accepted, in mebibytes.
+    /// The lowest container memory limit that a spec may set for this store, in mebibytes.
     pub least_memory_mib: Option<u64>,
 }
 
-/// The protocol of a ring's clients.
+/// The protocol that a ring's clients speak.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ClientProtocol {
-    /// The name of its port, and the scheme of its URIs.
+    /// The protocol's name, which is used as the name of the client port and as the URI scheme.
     pub name: &'static str,
     pub tls_scheme: &'static str,
-    /// The type of the Secret for applications.
+    /// The `type` of the Service Binding Secret with which applications connect.
     pub binding: &'static str,
 }
 
@@ -124,7 +125,7 @@ impl ClientProtocol {
     };
 }
 
-/// A row of the table of kinds.
+/// The properties of one kind of store.
 #[derive(Debug)]
 struct Row {
     name: &'static str,
@@ -264,7 +265,8 @@ pub struct MissingAbility {
 }
 
 impl StoreKind {
-    /// The settings with which a store syncs each write before it answers; none for a cache.
+    /// The settings that make a store sync each write to disk before it answers. Empty for
+    /// memcached, which has no files.
     pub fn sync_settings(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Self::Redis => &[
@@ -310,8 +312,8 @@ impl StoreKind {
         self.row().settings
     }
 
-    /// The feature that a sidecar must report in order to run this kind; `None` if every sidecar
-    /// and engine can run it.
+    /// The feature flag that a sidecar must report, to show that its release can run this kind of
+    /// store. `None` if every release of the sidecar and the engine can run it.
     pub fn feature(self) -> Option<&'static str> {
         self.row().feature
     }
@@ -354,7 +356,7 @@ mod tests {
 
     const PAGE: &str = include_str!("../../../../docs/reference/stores.md");
 
-    /// Asserts that the first table with this header has exactly these rows.
+    /// Asserts that the first table with this header in the manual's page has exactly these rows.
     fn assert_table(head: &str, rows: &BTreeSet<String>) {
         let table = PAGE.lines().skip_while(|line| !line.starts_with(head));
         let shown = table.skip(2).take_while(|line| !line.is_empty());

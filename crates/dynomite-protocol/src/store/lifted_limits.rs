@@ -1,10 +1,10 @@
-//! Lifts a store's client limits (`maxclients`, `timeout` and buffer sizes) out of reach, so that
-//! only the engine enforces them.
+//! Raises ("lifts") a store's client limits, such as `maxclients`, `timeout` and buffer sizes, so
+//! high that they never apply. The engine enforces the original limits instead.
 //!
-//! All clients share the engine's connections. If a store closed such a connection because of one
-//! client's request, all clients would fail. So the store gets a value that is too high to reach,
-//! but that still encodes the limit: `timeout 5` becomes `timeout 1000000005`. The store thus
-//! remains the only record of the limits, and a restarted engine finds them there.
+//! All clients share the engine's connections to the store. If the store closed such a connection
+//! because of one client's request, all clients would fail. So the store gets a value that is too
+//! high to reach, but that still encodes the limit: `timeout 5` becomes `timeout 1000000005`. The
+//! store thus remains the only record of the limits, and a restarted engine finds them there.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,17 +16,18 @@ pub const QUERY_LIMIT: &str = "client-query-buffer-limit";
 pub const BUFFER_LIMIT: &str = "client-output-buffer-limit";
 pub const CLIENT_EVICTION: &str = "maxmemory-clients";
 
-/// The setting that encodes the original `maxclients`. `maxclients` itself cannot get a huge value,
-/// because a store allocates memory for each allowed client. Only Sentinel reads this setting, so
-/// it is free for this use.
+/// The store setting in which the user's `maxclients` is recorded. `maxclients` itself cannot get a
+/// huge value, because a store allocates memory for each allowed client. Only Redis Sentinel reads
+/// `replica-priority`, so that setting is free for this use.
 pub const MAX_CLIENTS_RECORD: &str = "replica-priority";
 
-/// A glob pattern that matches all the settings above, and few others. Redis 6.2 accepts only one
-/// pattern in `CONFIG GET`.
+/// A glob pattern that matches all the settings above, and few others. One pattern is needed
+/// because Redis 6.2 accepts only one in `CONFIG GET`.
 pub const PATTERN: &str = "[cmprt][aeilr][imopx][celmt]*[nsty]";
 
-/// The `maxclients` of a store with a lifted limit. It is enough for all of an engine's `WATCH`
-/// connections, and fits into the common limit of 4,096 open files.
+/// The `maxclients` that a store gets when the engine enforces the user's limit. It is enough for
+/// all the connections that an engine opens for `WATCH`, and fits into the common limit of 4,096
+/// open files.
 const STORE_CONNECTIONS: u64 = 4001;
 /// The default of a store's `maxclients`, and of the engine's `max_client_connections`.
 pub const DEFAULT_CLIENTS: u64 = 10_000;
@@ -36,10 +37,11 @@ const STORE_FILES: u64 = 32;
 
 const LIFTED_NUMBER: u64 = 1_000_000_000;
 const LIFTED_BYTES: u64 = 1_000_000_000_000_000;
-/// The default of `proto-max-bulk-len`. That setting also limits what `SETRANGE` allocates, so its
-/// lifted value stays near the default: it is the default plus the limit in KiB.
+/// The default of `proto-max-bulk-len`. That setting cannot be raised far, because it also limits
+/// what `SETRANGE` allocates. So a user's lower limit is encoded as the default plus that limit in
+/// KiB.
 const DEFAULT_BULK: u64 = 512 << 20;
-/// Stores reject a lower limit for requests.
+/// The lowest limit on the size of a request that stores accept, in bytes.
 const LEAST_REQUEST: u64 = 1 << 20;
 
 /// Reads an amount such as `16mb`, with the units of `redis.conf`.
@@ -58,7 +60,8 @@ pub fn parse_bytes(text: &str) -> Option<u64> {
     digits.parse::<u64>().ok()?.checked_mul(unit)
 }
 
-/// Adds the offset `by` to a limit. 0 means no limit, and stays 0.
+/// Raises a limit out of reach by adding `by`. The value 0 means no limit, and stays 0. A value
+/// that is already raised stays as it is.
 fn raised(value: u64, by: u64) -> u64 {
     if (1..by).contains(&value) {
         value + by
@@ -71,7 +74,8 @@ fn lowered(value: u64, by: u64) -> u64 {
     value.checked_sub(by).unwrap_or(value)
 }
 
-/// One class of [`BUFFER_LIMIT`]: bytes that a client may leave unread. 0 means no limit.
+/// The `client-output-buffer-limit` for one class of clients: how many bytes a client may leave
+/// unread. 0 means no limit.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct UnreadLimit {
     pub hard: u64,
@@ -81,7 +85,8 @@ pub struct UnreadLimit {
 }
 
 impl UnreadLimit {
-    /// The classes in a value of [`BUFFER_LIMIT`]; `None` if the value is invalid.
+    /// Parses a value of `client-output-buffer-limit` into the limit for each class of clients;
+    /// `None` if the value is invalid.
     pub fn classes(value: &str) -> Option<Vec<(ClientClass, Self)>> {
         let words: Vec<&str> = value.split_whitespace().collect();
         let read = |words: &[&str]| {
@@ -117,7 +122,7 @@ impl UnreadLimit {
         self.shifted(raised)
     }
 
-    /// The inverse of [`lifted`](Self::lifted).
+    /// Recovers the user's limits from values that [`lifted`](Self::lifted) has raised.
     #[must_use]
     pub fn usual(self) -> Self {
         self.shifted(lowered)
@@ -143,16 +148,16 @@ impl fmt::Display for ClientClass {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Normal => "normal",
-            // `CONFIG GET` still uses this name.
+            // Write `slave`, because `CONFIG GET` still uses that name.
             Self::Replica => "slave",
             Self::Pubsub => "pubsub",
         })
     }
 }
 
-/// The settings that lift a limit, in the order in which to set them. `None` if the value needs no
-/// lifting or is invalid. The buffer limit for replicas is left alone, because it affects no
-/// client.
+/// The store settings that raise one client limit out of reach, in the order in which to set them.
+/// `None` if the value needs no raising or is invalid. The output buffer limit for replicas is left
+/// alone, because it affects no client.
 pub fn lift(name: &str, value: &str) -> Option<Vec<(&'static str, String)>> {
     let number = || {
         value
@@ -187,7 +192,8 @@ pub fn lift(name: &str, value: &str) -> Option<Vec<(&'static str, String)>> {
     })
 }
 
-/// The settings that lift all limits of a running store, which has reported `settings`.
+/// The settings that raise all client limits of a running store out of reach. `settings` is the
+/// store's current configuration.
 pub fn lift_all(settings: &BTreeMap<String, String>) -> Vec<(&'static str, String)> {
     let is_too_low = |it: u64| it < STORE_CONNECTIONS && is_chosen(it);
     settings
@@ -198,8 +204,9 @@ pub fn lift_all(settings: &BTreeMap<String, String>) -> Vec<(&'static str, Strin
         .collect()
 }
 
-/// Whether a user has set this `maxclients`. Otherwise it is the default, or the store derived it
-/// from a limit of open files such as 1,024, and the engine should not apply it to its clients.
+/// Whether this `maxclients` looks like a value that a user has set. Only such a value should limit
+/// the engine's clients. The function rules out the default, and values that a store derives from a
+/// limit of open files such as 1,024.
 fn is_chosen(max_clients: u64) -> bool {
     let files = max_clients.saturating_add(STORE_FILES);
     max_clients != DEFAULT_CLIENTS && !(files >= 1024 && files.is_power_of_two())
@@ -208,7 +215,8 @@ fn is_chosen(max_clients: u64) -> bool {
 /// The limits that an engine enforces on its clients. The defaults are those of Redis.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClientLimits {
-    /// With `None`, only the engine's `max_client_connections` applies.
+    /// The maximum number of clients. With `None`, only the engine's `max_client_connections`
+    /// applies.
     pub max_clients: Option<u64>,
     /// The idle timeout; 0 disables it.
     pub idle_seconds: u64,
@@ -236,7 +244,8 @@ impl Default for ClientLimits {
 }
 
 impl ClientLimits {
-    /// The limits in the settings of a store, lifted or not.
+    /// Reads the user's limits from a store's settings, whether or not the values were raised by
+    /// [`lift`].
     pub fn read(settings: &BTreeMap<String, String>) -> Self {
         let usual = Self::default();
         let number = |name: &str| parse_bytes(settings.get(name)?);
@@ -268,7 +277,8 @@ impl ClientLimits {
         }
     }
 
-    /// Whether the store allows longer strings than [`bulk_bytes`](Self::bulk_bytes).
+    /// Whether the store's own `proto-max-bulk-len` is raised, so that it allows longer strings
+    /// than [`bulk_bytes`](Self::bulk_bytes).
     pub fn is_bulk_lifted(&self) -> bool {
         self.bulk_bytes < DEFAULT_BULK
     }
@@ -285,7 +295,8 @@ mod tests {
             .collect()
     }
 
-    /// Stores and desired documents keep these values across releases, so they must not change.
+    /// The encoded values must never change, because running stores and the sidecars' saved
+    /// configurations keep them across upgrades.
     #[test]
     fn lifted_settings_contain_the_same_limits_and_are_not_lifted_again() {
         let plain = settings(&[

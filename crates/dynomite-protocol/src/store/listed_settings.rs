@@ -1,8 +1,9 @@
-//! The settings that a user may set for stores that read their settings only at start.
+//! Lists the settings that a user may set for Kvrocks and memcached, which get their settings only
+//! at startup.
 //!
 //! Such a store would reject an invalid value only after its pod has been replaced, so each value
-//! is validated in advance against a [`Shape`]. All other settings concern files, memory or
-//! replication, and the sidecar and the engine set them.
+//! is validated in advance against a [`Shape`]. Settings that are not listed concern files, memory
+//! or replication, and only the sidecar and the engine set them.
 
 use std::fmt;
 
@@ -16,11 +17,12 @@ pub type ListedSetting = (&'static str, Shape);
 pub enum Shape {
     Number(i32, i32),
     Word(&'static [&'static str]),
-    /// A size in mebibytes, as in `2m`. The store fails to start if it exceeds half of the store's
+    /// A size in mebibytes, as in `2m`. The store fails to start if the size exceeds half of its
     /// memory.
     Size(i32, i32),
-    /// The ratio between consecutive slab sizes. memcached has only 63 slab sizes. If the ratio is
-    /// too small, the largest size is small too, and every item above it uses half a mebibyte.
+    /// The ratio between memcached's consecutive slab sizes. It has a minimum, because memcached
+    /// has only 63 slab sizes. With too small a ratio, the largest size is small too, and every
+    /// item above it uses half a mebibyte.
     Factor,
 }
 
@@ -62,7 +64,8 @@ pub(super) const KVROCKS: &[ListedSetting] = &[
     ("slowlog-max-len", Number(0, 100_000)),
 ];
 
-/// Each name is a long command-line option of memcached.
+/// The settings that a user may set for memcached. Each name is one of its long command-line
+/// options.
 pub(super) const MEMCACHED: &[ListedSetting] = &[
     ("max-item-size", Size(1, 128)),
     ("max-reqs-per-event", Number(1, 100_000)),
@@ -72,7 +75,8 @@ pub(super) const MEMCACHED: &[ListedSetting] = &[
 ];
 
 impl Shape {
-    /// The bytes of memory that a store needs to start with a valid value.
+    /// How many bytes of memory a store needs in order to start with this value; 0 if the setting
+    /// needs none.
     pub fn needed_memory(self, value: &str) -> u64 {
         match (self, value.trim_end_matches(['m', 'M']).parse::<u32>()) {
             (Size(..), Ok(mebibytes)) => (2 * u64::from(mebibytes)) << 20,
@@ -82,7 +86,8 @@ impl Shape {
 
     pub fn allows(self, value: &str) -> bool {
         match self {
-            // Stores read a leading zero as the mark of an octal number.
+            // Accept only the canonical spelling of a number, because stores read a leading zero as
+            // the mark of an octal number.
             Number(least, most) => value.parse::<i32>().is_ok_and(|number| {
                 (least..=most).contains(&number) && number.to_string() == value
             }),

@@ -1,6 +1,8 @@
-//! Lines of a store's log that say what the store is, why it does not start, and that a write has failed.
+//! Recognises lines in a store's log that give its release, say why it does not start, or report a
+//! failed write to disk.
 //!
-//! Releases put different prefixes before the same words, so no match is anchored.
+//! The patterns may match anywhere in a line, because releases put different prefixes before the
+//! same words.
 
 use super::{Module, Release, Vendor};
 
@@ -22,8 +24,8 @@ const DAMAGED: &[&str] = &[
     "column families: IO error: No such file",
 ];
 
-/// Messages of a store that keeps running after a failed write to its append-only file. A store
-/// that syncs each write exits instead, and leaves a file that is merely truncated.
+/// Log messages of a store that has kept running after a failed write to its append-only file. A
+/// store that syncs each write exits instead, and leaves a file that is merely truncated.
 const FAILED_WRITE: [&str; 2] = ["AOF write error looks solved", "Fail to fsync the AOF file"];
 
 /// After this error, Kvrocks refuses all writes until it restarts. It recovers by itself only if
@@ -33,14 +35,14 @@ const NO_ROOM: &str = "No space left";
 
 const NEWER_FORMAT: &str = "Can't handle RDB format version";
 
-/// Replaces a line that matches [`tells_of_unknown_data`], because redacting that line would remove
-/// the cause.
+/// The text to report in place of a log line that matches [`tells_of_unknown_data`]. Redacting the
+/// original line would remove the cause.
 pub const UNKNOWN_DATA: &str = "the files need a module or a command that the store lacks";
 
-/// In Valkey's log, precedes the name of a setting that no loaded module uses.
+/// The text in Valkey's log that precedes the name of a setting that no loaded module uses.
 const UNUSED_SETTING: &str = "Unused Module Configuration: ";
 
-/// Precedes a rejected line of the configuration.
+/// The text in a store's log that precedes a configuration line which the store has rejected.
 const BAD_LINE: &str = ">>> '";
 
 /// Messages that reject a setting without naming it, each with the name of that setting.
@@ -56,8 +58,8 @@ pub fn tells_of_unknown_data(line: &str) -> bool {
         || line.contains("nknown command '") && line.contains("reading the append only file")
 }
 
-/// Whether the store has exited because it cannot load this module file; any file if `path` is
-/// empty.
+/// Whether the log shows that the store has exited because it cannot load the module file `path`.
+/// An empty `path` matches any file.
 pub fn rejects_module(log: &str, path: &str) -> bool {
     log.contains(&format!("Can't load module from {path}"))
 }
@@ -88,12 +90,13 @@ pub fn rejected_setting(line: &str) -> Option<&str> {
     found.map(|(_, setting)| *setting)
 }
 
-/// A line in which [`rejected_setting`] finds this name.
+/// Builds a log line that says that the setting `name` was rejected, in a form that
+/// [`rejected_setting`] recognises.
 pub fn rejection(name: &str) -> String {
     format!("{BAD_LINE}{name}'")
 }
 
-/// The words before a store's version.
+/// For each vendor, the text that precedes the version in a store's log.
 const VERSION_MARKS: [(Vendor, &str); 3] = [
     (Vendor::Valkey, "Valkey version="),
     (Vendor::Redis, "Redis version="),

@@ -1,15 +1,18 @@
 //! Distinguishes a store that is busy with a slow request from a store that is frozen.
 //!
-//! Both are unresponsive, but Linux shows the difference in the `stat` file of the store's main
-//! thread. The CPU time of other threads counts only while the main thread sleeps, as it does when
-//! a write waits for a vector search. At other times it proves nothing: other threads may free
-//! memory while the main thread is stuck on a disk.
+//! Both are unresponsive, but only the busy store's main thread uses CPU time. Linux shows that in
+//! the thread's `stat` file under `/proc`.
+//!
+//! The CPU time of other threads counts as work only while the main thread sleeps, as it does when
+//! a write waits for a vector search. At other times it proves nothing, because other threads may
+//! be freeing memory while the main thread is stuck on a disk.
 
 use std::time::Duration;
 
-/// The socket at which a store's launcher serves the `stat` file, relative to the directory of the
-/// store's socket. Each connection receives the file's text, with the open file descriptor
-/// attached. The `stat` file of the whole process may follow.
+/// The Unix socket at which the program that launched the store serves the store's `/proc` `stat`
+/// file. The path is relative to the directory of the store's own socket. Each connection receives
+/// the file's text, with the open file descriptor attached. The `stat` file of the whole process
+/// may follow.
 pub const STAT_SOCKET: &str = "launch/store.stat";
 
 /// An upper bound on the size of a `stat` file, in bytes.
@@ -26,15 +29,16 @@ pub fn stat_path(pid: i32) -> String {
     format!("/proc/{pid}/task/{pid}/stat")
 }
 
-/// The `stat` file with the main thread's state, and the CPU time of all threads.
+/// The path of the whole process's `stat` file, which has the main thread's state and the CPU time
+/// of all threads.
 pub fn process_stat_path(pid: i32) -> String {
     format!("/proc/{pid}/stat")
 }
 
-/// One reading of a `stat` file.
+/// A thread's state and CPU time, from one reading of its `/proc` `stat` file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ThreadSample {
-    /// The thread is running, waits for a CPU, or is throttled by its CPU limit.
+    /// Whether the thread is running, waits for a CPU, or is throttled by its CPU limit.
     is_runnable: bool,
     is_asleep: bool,
     processor_time: Duration,
@@ -43,7 +47,8 @@ pub struct ThreadSample {
 
 impl ThreadSample {
     pub fn parse(stat: &[u8]) -> Option<Self> {
-        // The program's name is in parentheses, and may contain any bytes.
+        // Skip to the last `)`, because the program's name is in parentheses and may contain any
+        // bytes.
         let after_name = stat.rsplit(|byte| *byte == b')').next()?;
         let mut fields = str::from_utf8(after_name).ok()?.split_ascii_whitespace();
         let state = fields.next()?;
@@ -58,7 +63,7 @@ impl ThreadSample {
         })
     }
 
-    /// Adds a reading of the whole process to that of its main thread.
+    /// Adds the CPU time of the whole process to this sample of its main thread.
     #[must_use]
     pub fn within(self, process: Option<Self>) -> Self {
         Self {
@@ -71,9 +76,9 @@ impl ThreadSample {
         self.processor_time
     }
 
-    /// Whether the thread has been busy since the `earlier` sample, which is `age` old. An idle
-    /// store also wakes up for its periodic tasks, but briefly, and spends at most a quarter of its
-    /// time on them.
+    /// Whether the thread has been busy since the `earlier` sample, which is `age` old. CPU use of
+    /// up to a quarter of that time does not count, because even an idle store wakes up for its
+    /// periodic tasks.
     pub fn has_worked_since(self, earlier: Self, age: Duration) -> bool {
         let used = self.processor_time.saturating_sub(earlier.processor_time);
         let all_threads = self.time_of_all_threads.zip(earlier.time_of_all_threads);

@@ -1,4 +1,5 @@
-//! The modules that a ring's stores may load, and their types of values.
+//! Describes the Redis modules that a ring's stores may load, and the data types that those modules
+//! define.
 //!
 //! A spec lists a module by a generic name such as `JSON`, because each vendor has its own
 //! implementation. The engine's knowledge of the modules' commands is in its `command/modules.rs`.
@@ -8,7 +9,8 @@ use std::str::FromStr;
 
 use super::{Release, Vendor};
 
-/// The numbers are sent between nodes, as the bits of [`Modules`].
+/// A Redis module that a ring supports. The discriminants are part of the wire format between
+/// nodes, as the bits of [`Modules`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Module {
     Json = 1,
@@ -35,18 +37,19 @@ impl Module {
     pub fn settings(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Self::Search => &[
-                // With the defaults, a query returns nothing while memory is above `maxmemory`, and
-                // partial results after a timeout.
+                // Override the defaults, with which a query returns nothing while memory is above
+                // `maxmemory`, and returns partial results after a timeout.
                 ("search-on-oom", "ignore"),
                 ("search-on-timeout", "fail"),
-                // An AOF rewrite without the RDB preamble drops all indexes.
+                // Require the RDB preamble, because an AOF rewrite without it drops all indexes.
                 ("aof-use-rdb-preamble", "yes"),
             ],
             _ => &[],
         }
     }
 
-    /// Fails with the reason if this store cannot have the module's [settings](Self::settings).
+    /// Checks that a store of this release supports the [settings](Self::settings) that the module
+    /// requires. The error gives the reason.
     pub fn check_store(self, store: Release) -> Result<(), String> {
         if self == Self::Search && !store.is_at_least(Vendor::Redis, (8, 4)) {
             return Err(format!(
@@ -99,7 +102,8 @@ impl FromStr for Module {
     }
 }
 
-/// A module and its file. As text, it is `JSON` or `JSON=/path/to/file.so`.
+/// A module and the shared library to load it from. As text, it is `JSON` or
+/// `JSON=/path/to/file.so`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ModuleFile {
     pub module: Module,
@@ -108,10 +112,11 @@ pub struct ModuleFile {
 }
 
 impl ModuleFile {
-    /// The launcher's command-line option whose value is a `ModuleFile`.
+    /// The command-line option that passes a `ModuleFile` to the program that launches the store.
     pub const OPTION: &str = "--module";
 
-    /// The first of these paths that exists is loaded. There is at least one.
+    /// The paths at which to look for the module's file; never empty. The first file that exists is
+    /// loaded.
     pub fn paths(&self) -> Vec<&str> {
         let own = self.path.as_deref().map(|it| vec![it]);
         own.unwrap_or_else(|| self.module.vendors_paths().to_vec())
@@ -167,9 +172,9 @@ impl Modules {
         Self(self.0 & others.0)
     }
 
-    /// Extends the [rank of a release](super::Release::rank), so that it grows with each added
-    /// module. The store with the lowest rank is the leader, so a module's commands become
-    /// available only once every replica has that module.
+    /// Combines these modules with the [rank of a store release](super::Release::rank) into one
+    /// number, which grows with each added module. The replica with the lowest number is made the
+    /// leader. So a module's commands become available only once every replica has that module.
     pub fn rank_with(self, release: u32) -> u64 {
         u64::from(release) << u8::BITS | u64::from(self.0)
     }
@@ -196,11 +201,12 @@ impl<'a> FromIterator<&'a ModuleFile> for Modules {
 /// A type of value that a module defines.
 #[derive(Debug)]
 pub struct DataType {
-    /// As `TYPE` shows it.
+    /// The type's name, as `TYPE` shows it.
     pub name: &'static str,
-    /// The module that defines the type; `None` if the spec has no name for that module.
+    /// The module that defines the type; `None` if that module is not one that a spec can list.
     pub module: Option<Module>,
-    /// Exactly the stores that have this command can load the type.
+    /// A command that shows whether a store can load this type. Exactly the stores that have the
+    /// command can.
     pub command: &'static str,
     /// The product that provides the type, for messages.
     pub maker: &'static str,
@@ -237,7 +243,8 @@ pub const DATA_TYPES: &[DataType] = &[
 
 impl DataType {
     pub const JSON: &str = "ReJSON-RL";
-    /// The type that holds the definitions of all indexes. It precedes the first key of a snapshot.
+    /// The type that holds the definitions of all search indexes. In an RDB file, its data precedes
+    /// the first key.
     pub const INDEXES: &str = "ft_index0";
 
     pub fn named(name: &str) -> Option<&'static Self> {

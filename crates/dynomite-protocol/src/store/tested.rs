@@ -1,9 +1,9 @@
-//! The store releases that are tested, and the warning about all other releases.
+//! Lists the store releases that are tested, and builds the warning about any other release.
 
 use super::{Release, Vendor};
 
 impl Vendor {
-    /// Major and minor versions, oldest first.
+    /// The tested major and minor versions of this vendor's store, oldest first.
     fn tested(self) -> &'static [(u16, u16)] {
         match self {
             Self::Redis => &[(6, 2), (7, 0), (7, 2), (7, 4), (8, 6), (8, 8)],

@@ -1,5 +1,6 @@
-//! Streams the archived entries of one chain from a bucket: verified, in order, and without
-//! duplicates. A chain is a gapless run of one token's log, stored as segments.
+//! Streams archived log entries from a backup bucket. The entries come verified, in order, and
+//! without duplicates. The reader covers one *chain*, which is a gapless run of one token's log. A
+//! chain is stored as a series of objects, called *segments*.
 
 mod prefetch;
 
@@ -24,8 +25,8 @@ pub(crate) type Keys = Box<dyn Fn(&str) -> Result<EncryptionKey, JobFailure> + S
 #[derive(Clone, Copy)]
 pub(crate) enum Start {
     After(LogPosition),
-    /// Starts with the segment that contains this time, so the reader may also return some earlier
-    /// entries.
+    /// Starts with the archive segment that contains this time, so the reader may also return some
+    /// earlier entries.
     At(Timestamp),
 }
 
@@ -38,12 +39,12 @@ pub(crate) struct ChainReader {
     prefetch: Prefetch,
     segment: Option<Segment>,
     release: Option<Release>,
-    /// Only with [`Start::At`]: the segments before the first piece were deleted, and may have held
-    /// entries from after the start time.
+    /// Whether the first of the requested entries may be missing, because older archive segments
+    /// were deleted. Only set with [`Start::At`].
     pub(crate) lacks_start: bool,
 }
 
-/// The segment that is being read.
+/// The archive segment (one object in the bucket) that is being read.
 struct Segment {
     decoder: SegmentDecoder,
     /// The downloaded bytes that are not decoded yet. `None` once the whole segment has been
@@ -82,8 +83,9 @@ impl ChainReader {
             Some(Err(error @ HeadError::Newer(_))) => {
                 return Err(JobFailure::permanent("DoesNotFit", error.to_string()));
             }
-            // A missing or damaged head is tolerated: the segments alone still show that the log is
-            // complete up to their end.
+            // Continue even if the head object, which records how far the archive is complete, is
+            // missing or damaged. The archive segments alone still show that the log is complete up
+            // to their end.
             head => head.and_then(Result::ok),
         };
         let (position, lacks_start) = match start {
@@ -103,12 +105,13 @@ impl ChainReader {
         })
     }
 
-    /// The release of the store that wrote the latest piece, if the segment's header records it.
+    /// The release of the store that wrote the entry data that was last returned, if the archive
+    /// segment's header records it.
     pub(crate) fn release(&self) -> Option<Release> {
         self.release
     }
 
-    /// Returns the next piece of an entry. `None` means that all requested entries were read,
+    /// Returns the next chunk of a log entry. `None` means that all requested entries were read,
     /// without a gap.
     pub(crate) async fn next_piece(&mut self) -> Result<Option<Piece>, JobFailure> {
         loop {
@@ -120,8 +123,8 @@ impl ChainReader {
                 }
                 Err(ReadError::Bucket(error)) => return Err(error.into()),
                 Err(ReadError::Segment(SegmentError::KeyMissing(id))) => {
-                    // Look up the encryption key again, and fail if it is still missing. If it has
-                    // arrived meanwhile, the next step retries the same segment.
+                    // Look up the encryption key again, and fail if it is still missing. If the key
+                    // has arrived meanwhile, the next iteration retries the same archive segment.
                     self.segment = None;
                     (self.keys)(&id)?;
                     continue;
@@ -131,7 +134,8 @@ impl ChainReader {
                 }
                 Err(ReadError::Segment(error)) => error.to_string(),
             };
-            // Another replica may have uploaded the same entries.
+            // Give up this missing or damaged archive segment, and look for another. Another
+            // replica may have uploaded the same entries.
             self.segment = None;
             self.walk.reject_segment(&why)?;
         }
@@ -157,7 +161,8 @@ impl ChainReader {
                     self.walk.listed(&objects, more);
                     self.prefetch.add(objects);
                 }
-                // Boxed, so that the future that is created for every piece stays small.
+                // Box this future, so that the future of `read` stays small. One is created for
+                // every chunk that is returned.
                 Step::Read { name, .. } => Box::pin(self.begin_segment(&name)).await?,
                 Step::Done => return Ok(None),
             }
@@ -209,9 +214,9 @@ impl Segment {
     }
 }
 
-/// Finds where to start reading for `time`: at the end of the last segment that has only earlier
-/// entries, or else at the start of the oldest segment. Also returns whether segments before that
-/// position were deleted.
+/// Finds where to start reading for `time`. That is the end of the last archive segment that has
+/// only earlier entries, or else the start of the oldest segment. Also returns whether segments
+/// before that position were deleted.
 async fn position_before(
     bucket: &Bucket,
     chain: &Chain,
@@ -219,8 +224,8 @@ async fn position_before(
     time: Timestamp,
 ) -> Result<(LogPosition, bool), JobFailure> {
     let (under, mut earlier) = (chain.segments(), None::<Cursor>);
-    // A week of segments takes too many pages to list. So do a binary search over the entry
-    // numbers, until the range fits into one page.
+    // Do a binary search over the entry numbers, until the remaining archive segments fit into one
+    // page of a bucket listing. Listing a whole week of segments would take too many pages.
     let (mut after, mut probe) = (None::<String>, None::<u64>);
     let (mut high, mut width) = (head.map_or(0, |it| it.sealed.entry.number.0), 1);
     let oldest = loop {
@@ -232,7 +237,8 @@ async fn position_before(
         let names: Vec<_> = names
             .filter_map(|it| SegmentName::parse(it.key.rsplit('/').next()?))
             .collect();
-        // The highest timestamp in a segment is one millisecond after the segment's `until`.
+        // Add one millisecond, because an archive segment may contain timestamps up to one
+        // millisecond after its `until`.
         let is_later = |it: &SegmentName| it.until.as_millisecond() + 1 >= time.as_millisecond();
         let (before, rest) = names.split_at(names.iter().position(is_later).unwrap_or(names.len()));
         if let Some(number) = probe.filter(|_| before.is_empty()) {

@@ -1,5 +1,5 @@
-//! Prefetches small segments. A day of the archive has 8,640 segments, and each download costs a
-//! round trip.
+//! Downloads small segments of the log archive ahead of the reader. A day of the archive has 8,640
+//! segments, and each download would otherwise cost a round trip.
 
 use std::collections::VecDeque;
 
@@ -15,7 +15,8 @@ const SMALL: usize = 1 << 20;
 
 #[derive(Default)]
 pub(super) struct Prefetch {
-    /// Sorted by object key. Only the first `AHEAD` downloads have been started.
+    /// The upcoming small segments, sorted by object key. Only the first `AHEAD` downloads have
+    /// been started.
     listed: VecDeque<Fetch>,
 }
 

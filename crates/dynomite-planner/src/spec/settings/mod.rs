@@ -1,4 +1,5 @@
-//! Store and engine settings: the default persistence, the share of memory, and invalid settings.
+//! Resolves the settings of the store and the engine. It picks the default persistence mode,
+//! computes the memory limit for data, and finds invalid settings.
 
 mod restart;
 
@@ -15,8 +16,8 @@ use crate::helpers::quantity;
 
 pub(crate) use restart::{field_names, restart_digest, restart_is_decided};
 
-/// The value formats of settings that a store reads only at its start. A running store cannot
-/// validate them.
+/// The value formats of the settings that a store reads only at startup. The operator checks these
+/// values itself, because a running store cannot validate them.
 const STORE_RESTART_VALUES: &[(&str, Shape)] = &[
     ("always-show-logo", Shape::Switch),
     ("databases", Shape::Number),
@@ -34,17 +35,18 @@ enum Shape {
     Switch,
 }
 
-/// A setting of a resource with which no process would start.
+/// A setting in the spec with which the store or the engine would not start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InvalidSetting {
-    /// `dynomite.settings` or `store.settings`.
+    /// The spec field that contains the setting: `dynomite.settings` or `store.settings`.
     pub of: &'static str,
     pub name: String,
     pub why: String,
 }
 
-/// The settings that are known to be invalid without asking the store or the engine. With some of
-/// them, a sidecar would write no configuration, and its pod would never start.
+/// Finds the settings that are known to be invalid without asking the store or the engine. They
+/// must not reach a sidecar: with some of them it would write no configuration file, and its pod
+/// would never start.
 pub(crate) fn faults(
     spec: &DynomiteClusterSpec,
     store: &StoreSettings,
@@ -91,7 +93,8 @@ fn not_text(name: &str, value: &Value, [on, off]: [&str; 2]) -> String {
     }
 }
 
-/// The error in an engine setting. Values are checked only for our engine.
+/// Why an engine setting is invalid, if it is. The value is checked only if the ring runs this
+/// project's engine (`ours`).
 fn engine_fault(kind: StoreKind, name: &str, value: &str, ours: bool) -> Option<String> {
     if (name, value) == ("netflix_peers", "true")
         && let Err(missing) = kind.require(Ability::NetflixEngine)
@@ -100,8 +103,8 @@ fn engine_fault(kind: StoreKind, name: &str, value: &str, ours: bool) -> Option<
     }
     match engine_value(name, value) {
         Err(refused) => Some(refused.to_string()),
-        // Only `spec.tls.netflix` gives pods the encryption key, and the engine would not start
-        // without it.
+        // Refuse this setting, because the engine would not start without an encryption key. Only
+        // `spec.tls.netflix` gives the pods that key.
         Ok(_) if ours && name == "secure_server_option" && value != "none" => {
             Some("set spec.tls.netflix instead, which also brings the key".to_owned())
         }
@@ -110,8 +113,8 @@ fn engine_fault(kind: StoreKind, name: &str, value: &str, ours: bool) -> Option<
     }
 }
 
-/// The error in a store setting. Settings that can be changed at run time are validated later, by
-/// the store itself.
+/// Why a store setting is invalid, if it is. Settings that can be changed at run time are validated
+/// later, by the store itself.
 fn store_fault(store: &StoreSettings, name: &str, value: &str) -> Option<String> {
     if let Err(refused) = check_listed(store.kind, name, value) {
         return Some(refused.to_string());
@@ -139,7 +142,7 @@ fn store_fault(store: &StoreSettings, name: &str, value: &str) -> Option<String>
     (!right).then(|| format!("its value must be {wanted}"))
 }
 
-/// Why a store setting would break the guarantee of a durable ring.
+/// Why a store setting would break the guarantee of `durability: Disk`, if it would.
 fn durability_fault(spec: &DynomiteClusterSpec, name: &str, value: &str) -> Option<String> {
     let (name, value) = (name.to_ascii_lowercase(), value.to_ascii_lowercase());
     let (wanted, why) = match name.as_str() {
@@ -163,9 +166,10 @@ fn durability_fault(spec: &DynomiteClusterSpec, name: &str, value: &str) -> Opti
     })
 }
 
-/// Removes the values of refused settings from a node's message. Older sidecars quote them, as in
-/// `store.settings NAME "VALUE" is left out`. The message is parsed, because the value may no
-/// longer be in the spec.
+/// Removes the values of refused settings from a message that a node has reported. Sidecars of
+/// older releases quote the values, as in `store.settings NAME "VALUE" is left out`. The function
+/// parses the message instead of searching for the value, because the value may no longer be in the
+/// spec.
 pub(crate) fn without_values(message: &str) -> String {
     const LEFT_OUT: &str = "\" is left out";
     let clean = |part: &str| {
@@ -198,7 +202,8 @@ pub(crate) fn runs_our_engine(spec: &DynomiteClusterSpec, defaults: &Defaults) -
     spec.dynomite.image.is_none() && defaults.engine_image == defaults.sidecar_image
 }
 
-/// Settings without those that are known to be wrong.
+/// Returns `settings` without the entries that `faults` lists as invalid. `of` is the spec field
+/// that the settings come from.
 pub(crate) fn without(
     faults: &[InvalidSetting],
     of: &str,

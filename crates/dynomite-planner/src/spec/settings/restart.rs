@@ -42,9 +42,9 @@ const STORE_RESTART: &[&str] = &[
 /// The name under which a node reports a change of its memory limit for data.
 const MEMORY: &str = "maxmemory";
 
-/// Whether one of these settings is part of the pod's revision, so that the operator restarts the
-/// pod for it. If a new pod reports such a setting as pending, it started with the old desired
-/// document on its volume.
+/// Whether the operator already replaces pods when one of the `reported` settings changes, because
+/// the setting is part of the pod's revision. If a new pod still reports such a setting as waiting
+/// for a restart, the pod has started with the old configuration that was saved on its volume.
 pub(crate) fn restart_is_decided(cluster: &Cluster, reported: &[String]) -> bool {
     reported.iter().any(|name| match name.split_once('.') {
         Some(("dynomite", _)) => true,
@@ -53,7 +53,8 @@ pub(crate) fn restart_is_decided(cluster: &Cluster, reported: &[String]) -> bool
     })
 }
 
-/// The fields of the resource for the settings that a node reports as waiting for a restart.
+/// Translates the names of the settings that a node reports as waiting for a restart into the names
+/// of the spec's fields.
 pub(crate) fn field_names(reported: &[String]) -> Vec<String> {
     let has_max_clients = reported
         .iter()
@@ -73,11 +74,12 @@ fn is_read_at_start(cluster: &Cluster, key: &str) -> bool {
         || STORE_RESTART.contains(&key.to_ascii_lowercase().as_str())
 }
 
-/// The placeholder in the digest for a timeout that is applied without a restart. It equals the
-/// default timeout, so that the digests of older releases still match.
+/// The value that is hashed in place of the real timeout, if the engine can change its timeout
+/// without a restart. It equals the default timeout, so that the digests of pods from older
+/// releases still match.
 const UNCHANGED_TIMEOUT_MS: u32 = 5000;
 
-/// The settings that change the pod's revision.
+/// The settings that need a restart. Their digest is part of the pod's revision.
 #[derive(Serialize)]
 struct NeedsRestart<'a> {
     engine_timeout_ms: u32,
@@ -90,7 +92,8 @@ struct NeedsRestart<'a> {
 }
 
 /// A digest of the settings that need a restart: all engine settings, and the store settings that
-/// are read at startup. This project's engine changes its timeout without a restart.
+/// are read at startup. The timeout is left out for this project's engine, which changes it without
+/// a restart.
 pub(crate) fn restart_digest(cluster: &Cluster) -> String {
     let store = &cluster.store.settings;
     let live = runs_our_engine(&cluster.spec, &cluster.defaults);

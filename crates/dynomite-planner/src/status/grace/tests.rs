@@ -1,4 +1,4 @@
-//! The status stays ready while the operator briefly cannot reach the nodes.
+//! Tests that the status stays ready while the operator briefly cannot reach the nodes.
 
 use dynomite_api::contract::{Finding, NodePhase, StoredPosition, Unproven};
 use dynomite_api::crd::{ClusterPhase, ConditionType, condition};
@@ -10,14 +10,15 @@ use crate::status::{Outcome, status};
 /// How long a ring may need to heal without help.
 const SELF_HEALING_DURATION: SignedDuration = SignedDuration::from_secs(15);
 
-/// An operator with its grace periods.
+/// A simulated operator, which remembers its grace periods between reconciles.
 #[derive(Default)]
 struct Operator {
     grace_periods: GracePeriods,
 }
 
 impl Operator {
-    /// Plans, publishes, and acts; returns the status.
+    /// Runs one reconcile: makes a plan, publishes the status, and carries out the plan. Returns
+    /// the status.
     fn pass(&mut self, world: &mut FakeCluster) -> DynomiteClusterStatus {
         let plan = world.plan();
         self.grace_periods.note(&world.observed, &plan, world.now);
@@ -52,7 +53,8 @@ fn a_brief_silence_leaves_the_ring_and_its_nodes_ready() {
     let (mut world, mut operator) = (FakeCluster::settled(3, 1), Operator::default());
     let calm = operator.pass(&mut world);
     assert_eq!(calm.phase, Some(ClusterPhase::Ready));
-    // This happens when all nodes wait for the kubelet to deliver their new certificates.
+    // Make all nodes unreachable, as when they all wait for the kubelet to deliver their new
+    // certificates.
     world.mute = ["a", "b", "c"].map(|rack| format!("ring-{rack}-0")).into();
     world.tick();
     let begun = world.now;
@@ -79,7 +81,7 @@ fn a_brief_silence_leaves_the_ring_and_its_nodes_ready() {
 #[test]
 fn a_ring_that_is_applied_again_over_its_own_pods_is_not_called_lost() {
     let (mut world, mut operator) = (FakeCluster::settled(3, 1), Operator::default());
-    // `kubectl delete dyn ring --cascade=orphan`, and `kubectl apply`.
+    // Simulate `kubectl delete dyn ring --cascade=orphan`, followed by `kubectl apply`.
     world.resource.metadata.uid = Some("another-uid".to_owned());
     world.resource.status = None;
     let seen = &mut world.observed;
@@ -226,7 +228,7 @@ fn without_donor(seconds: i64, reason: &str) -> DynomiteClusterStatus {
 
 #[test]
 fn a_node_has_not_failed_while_its_donors_may_still_be_starting() {
-    // The phase `Failed` becomes the Warning `NodeFailed`.
+    // The phase must not be `Failed` yet, because that phase causes the Warning Event `NodeFailed`.
     let status = without_donor(59, "DonorUnavailable");
     let node = &status.racks[0].nodes[0];
     assert_eq!(node.phase, Some(NodePhase::Starting));

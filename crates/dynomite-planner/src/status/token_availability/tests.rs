@@ -16,7 +16,7 @@ const A: &str = "ring-a-0";
 const B: &str = "ring-b-0";
 const C: &str = "ring-c-0";
 
-/// A ring, and an operator that has seen it in good health.
+/// A simulated ring, together with an operator that has already seen the ring healthy.
 struct WatchedRing {
     world: FakeCluster,
     grace_periods: GracePeriods,
@@ -60,7 +60,8 @@ impl WatchedRing {
         self.after(2)
     }
 
-    /// The machine of rack c is off, and the node of rack b has restarted.
+    /// A ring in which rack c's machine is off, and rack b's node has restarted and may not vote
+    /// yet.
     fn without_admission(unheard_seconds: Option<u64>) -> Self {
         let mut watch = Self::new();
         watch.world.mute = vec![C.to_owned()];
@@ -136,7 +137,8 @@ fn a_wait_for_admission_is_an_outage_with_its_end_and_offers_no_loss() {
         assert!(message(&status).contains(words), "{}", message(&status));
     }
     assert!(!message(&status).contains("kubectl"));
-    // Reports are up to a second old, and the engine counts whole seconds.
+    // The status must not change when the engine's count is slightly off. Reports are up to a
+    // second old, and the engine counts whole seconds.
     watch.world.order_of(A).unheard_seconds = Some(78);
     assert_eq!(watch.after(4), status);
     watch.grace_periods = GracePeriods::default();
@@ -263,7 +265,8 @@ fn the_leader_knows_whether_silent_nodes_vote() {
     for (racks, expected, headroom) in [
         (Some("abc"), "True", 1),
         (Some("ab"), "True", 0),
-        // The unreachable nodes may have a majority of their own.
+        // Availability is unknown here, because the two unreachable nodes may have a majority of
+        // their own.
         (Some("a"), "Unknown", -1),
         (None, "True", 0),
     ] {
@@ -306,7 +309,8 @@ fn load_changes_no_status_and_a_lasting_lag_is_named() {
 
 #[test]
 fn a_follower_is_not_cut_off_in_the_moment_of_a_handover() {
-    // The follower still names the former leader, or knows no leader yet.
+    // In the middle of a leader change, the follower still reports the former leader, or knows no
+    // leader yet.
     for (leader, majority) in [("b", true), ("", false)] {
         let mut watch = WatchedRing::new();
         let facts = watch.world.order_of(C);

@@ -1,4 +1,4 @@
-//! The Events and findings about stores.
+//! Tests the warnings about stores, both as Events and in the status.
 
 use dynomite_api::contract::StoreMake;
 use dynomite_protocol::order::Rejections;
