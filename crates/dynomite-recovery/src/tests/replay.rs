@@ -24,8 +24,8 @@ use super::scratch_load::{ScratchPod, refusal};
 use super::{TEST_TIMEOUT, entry};
 use crate::chain_reader::{ChainReader, Start};
 
-/// The start time of the test archives, in Unix milliseconds. Log entry `n` has the timestamp `PAST
-/// + n`, and the base snapshot includes entry 1.
+/// The start time of the test archives, in Unix milliseconds. Log entry `n` has the timestamp
+/// `PAST + n`, and the base snapshot includes entry 1.
 const PAST: u64 = 1_700_000_000_000;
 const FUTURE: u64 = 4_102_444_800_000;
 
