@@ -1,4 +1,5 @@
-//! Tests the binary over real sockets, with fake stores that support a handful of commands.
+//! Tests the engine's binary over real sockets, with fake stores that support a handful of
+//! commands.
 
 use std::mem::MaybeUninit;
 use std::process::Command;
@@ -20,7 +21,7 @@ fn wait_until_it_serves(node: &Node) {
     });
 }
 
-/// A ring of one node that serves.
+/// Starts a ring of one node, and waits until the node serves.
 fn one_node() -> (Dir, FakeStore, Node) {
     let dir = Dir::fresh();
     let store = FakeStore::start(&dir.join("a.sock"));
@@ -229,8 +230,8 @@ fn the_admin_port_speaks_as_the_original_does() {
     }
     let ring: serde_json::Value = serde_json::from_str(&get("/cluster_describe")).unwrap();
     assert_eq!(ring["dcs"][0]["racks"][0]["servers"][0]["token"], TOKEN);
-    // A health check gets no statistics and keeps its connection. Any other request closes the
-    // connection.
+    // Send two health checks, and then two normal requests. A health check gets no statistics and
+    // keeps the connection open. The first normal request closes the connection.
     let check = "GET /info HTTP/1.1\r\nPrefer: return=minimal\r\n\r\n";
     let requests = check.repeat(2) + &"GET /info HTTP/1.1\r\n\r\n".repeat(2);
     let answers = http(node.admin, &requests).unwrap();
@@ -373,7 +374,8 @@ fn a_client_that_breaks_its_connection_counts_as_an_error() {
     assert_eq!(count("client_err"), 0);
     let mut client = node.client();
     client.send_text("PING");
-    // A socket that closes with unread bytes resets its connection.
+    // Wait for the reply but leave it unread, because closing a socket with unread bytes resets the
+    // connection.
     client.socket().peek(&mut [MaybeUninit::uninit()]).unwrap();
     drop(client);
     eventually("the reset is counted", || count("client_err") == 1);
@@ -423,8 +425,8 @@ fn bytes_that_are_no_resp_get_an_error_and_others_do_not_notice() {
 fn clients_leave_files_for_the_store_and_the_admin_port() {
     let dir = Dir::fresh();
     let _store = FakeStore::start(&dir.join("a.sock"));
-    // The engine raises a soft limit. Under a hard limit, it reserves some files and gives the rest
-    // to clients.
+    // Try both kinds of limit on open files. The engine raises a soft limit. Under a hard limit,
+    // the engine reserves some file descriptors and gives the rest to clients.
     for (files, served) in [("-Sn 256", 300), ("-n 256", 128)] {
         let mut shell = Command::new("sh");
         let script = format!("ulimit {files} && exec \"$0\" \"$@\"");

@@ -1,8 +1,8 @@
 //! The command line of `dynomite-sidecar`, the program in every pod of a ring.
 //!
-//! The crate `dynomite-sidecar` implements the commands `launch` and `run`, and `dynomite-recovery`
-//! implements `verify`, `export` and `keys`. The second crate depends on the first, so `main` needs
-//! a crate above both.
+//! The crate `dynomite-sidecar` implements the commands `launch` and `run`. The crate
+//! `dynomite-recovery` implements `verify`, `export` and `keys`, and depends on `dynomite-sidecar`.
+//! `main` needs both crates, so it lives in this third crate.
 
 use std::io::IsTerminal as _;
 use std::process::ExitCode;
@@ -32,19 +32,19 @@ struct Arguments {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum LogFormat {
-    /// Lines for people.
+    /// Human-readable lines.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Start and stop one process of the node on the sidecar's order.
+    /// Start and stop one process of the node when the sidecar requests it.
     Launch(launch::Arguments),
-    /// Run the node's sidecar: health, warm-up, seeds, reports.
+    /// Run the node's sidecar, which monitors the node, warms it up and reports to the operator.
     Run(run::Arguments),
-    /// Load backups into a scratch store and compare, as the operator asks.
+    /// Verify backups for the operator, by loading them into a temporary store.
     Verify(site::PodArguments),
     /// Write a backup to standard output: as Redis commands, or as a tar archive for Kvrocks.
     Export(export::Arguments),
@@ -74,7 +74,8 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Runs a command in one thread: every container of a ring has at least one such process.
+/// Runs a command on a single-threaded runtime. This saves resources, because every container of a
+/// ring runs at least one such process.
 fn block_on(command: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::Result<ExitCode> {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_all().build()?.block_on(command)

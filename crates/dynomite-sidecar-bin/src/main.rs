@@ -1,4 +1,5 @@
-//! The sidecar. Its code is a library, so that `dynomite-programs` can install it too.
+//! Starts the program `dynomite-sidecar`. The code is in a library, so that the crate
+//! `dynomite-programs` can build the same program.
 
 fn main() -> std::process::ExitCode {
     dynomite_sidecar_bin::main()

@@ -1,5 +1,6 @@
-//! Runs the program as separate processes. Tests how a launcher handles its child process, its
-//! socket and signals, and tests a ring of complete nodes.
+//! Tests the program in separate processes. The first tests check how a launcher (the supervisor
+//! process of a container) handles its child process, its socket and signals. The others test a
+//! ring of complete nodes.
 
 mod point_in_time;
 
@@ -22,8 +23,9 @@ use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
 
 const SIDECAR: &str = env!("CARGO_BIN_EXE_dynomite-sidecar");
-/// Shorter than a launcher's grace period, so that a test fails if the launcher exits only after
-/// that period.
+/// How long a test waits for a condition. This is shorter than the grace period that the launcher
+/// (the supervisor process) gives its child. So a test fails if the launcher waits for the whole
+/// grace period.
 const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
@@ -56,7 +58,7 @@ fn ended(launcher: &mut Launcher) -> bool {
     eventually("the launcher ends", || launcher.status()).success()
 }
 
-/// The sidecar's end of the socket.
+/// Plays the sidecar on the control socket of a launcher (the store's supervisor process).
 struct Sidecar(BufReader<UnixStream>);
 
 impl Sidecar {
@@ -100,7 +102,7 @@ fn a_program_is_held_started_watched_and_stopped() {
         first.display(),
         up.display(),
     );
-    // A stale file at the socket's path, as a previous launcher leaves it behind.
+    // Put a stale file at the socket's path, as an earlier run of `launch` would leave behind.
     fs::create_dir(dir.path().join("launch")).unwrap();
     fs::write(dir.path().join("launch/store.sock"), "").unwrap();
     let mut launcher = launch_script(dir.path(), 25, &script);
@@ -125,7 +127,7 @@ fn a_program_is_held_started_watched_and_stopped() {
     assert_eq!(sidecar.next(), json!({"event": "terminating"}));
     assert!(ended(&mut launcher));
 
-    // The start counter continues in the next container.
+    // Run `launch` again, as after a container restart. Its count of starts must continue.
     let _next = launch_script(dir.path(), 25, &script);
     let (_sidecar, status) = Sidecar::connect(dir.path());
     assert_eq!(status["starts"], 2);
@@ -218,7 +220,7 @@ fn a_program_that_is_not_there_is_told() {
 #[test]
 fn a_sidecar_that_ends_is_run_again_until_it_is_terminated() {
     let dir = tempfile::tempdir().unwrap();
-    // `run` exits at once, because its data directory cannot be created.
+    // Give the command `run` a data directory that cannot be created, so that it exits at once.
     let (log, writer) = std::io::pipe().unwrap();
     let mut launcher = start(
         launch("sidecar", dir.path())
@@ -256,7 +258,8 @@ fn a_sidecar_that_hangs_or_crashes_is_replaced_between_two_answers_to_probes() {
     );
     eventually("the sidecar is alive", || probe(address, "/livez"));
 
-    // Kill only between two probes, because a probe in progress dies with the sidecar.
+    // Use a lock to kill the sidecar only between two probes, because a probe in progress would
+    // fail.
     let between = Arc::new(Mutex::new(()));
     let (stop, stopped) = mpsc::channel::<()>();
     let prober = std::thread::spawn({
@@ -322,7 +325,7 @@ fn a_node_whose_store_is_killed_returns_with_the_data() {
     let Some(programs) = stores::first().and_then(|it| SidecarRing::programs(SIDECAR, it)) else {
         return;
     };
-    // The stores keep no files, so the data can only come from another node.
+    // Turn persistence off, so that a restarted store can get its data only from another node.
     let mut ring = SidecarRing::start(programs, 1, |it| it.store.persistence = Persistence::None);
     ring.client(1).expect("SET before 1", "+OK");
     ring.kill(0, NodeProcess::Store);

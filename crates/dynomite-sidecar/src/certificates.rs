@@ -1,4 +1,5 @@
-//! The node's certificate and its cluster's CA, reloaded whenever the files change.
+//! Loads the node's TLS certificate and its cluster's CA, and reloads them whenever the files
+//! change.
 
 use std::fs;
 use std::io;
@@ -51,7 +52,7 @@ pub(crate) struct PemFiles {
     pub(crate) authorities: String,
 }
 
-/// The credentials that are valid now; clones share them.
+/// The node's current TLS credentials. All clones share the same credentials.
 #[derive(Clone, Debug, Default)]
 pub struct Certificates {
     current: Arc<RwLock<Option<Configs>>>,
@@ -84,7 +85,7 @@ impl Certificates {
         credentials
     }
 
-    /// The current configurations; `None` until the files exist.
+    /// The current TLS configurations; `None` until the certificate files exist.
     pub(crate) fn configs(&self) -> Option<Configs> {
         self.current
             .read()
@@ -92,7 +93,7 @@ impl Certificates {
             .clone()
     }
 
-    /// The current files; `None` until they exist.
+    /// The current contents of the PEM files; `None` until the files exist.
     pub(crate) fn identity(&self) -> Option<Arc<PemFiles>> {
         self.configs().map(|configs| configs.identity)
     }
@@ -202,7 +203,7 @@ fn server(key: Arc<SingleCertAndKey>, roots: Arc<RootCertStore>) -> anyhow::Resu
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(key);
-    // A resumed session would outlive the certificate it was opened with.
+    // Disable session resumption, because a resumed session could outlive the client's certificate.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(config)

@@ -1,4 +1,4 @@
-//! How many connections each port allows, in total and from one address.
+//! Limits the connections of each port of the sidecar, in total and per client address.
 
 use std::cmp::Reverse;
 use std::future::Future;
@@ -14,22 +14,23 @@ use tokio::sync::Notify;
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Connection limit of the plain HTTP port for probes and metrics. Its clients are the engine, the
-/// kubelet, a scraper, and Dyno clients.
+/// kubelet, a metrics scraper, and applications that use Netflix's Dyno library.
 pub(crate) const PLAIN: usize = 128;
-/// Limit of the plain port for one client address.
+/// Connection limit of the plain HTTP port for one client address.
 pub(crate) const PLAIN_EACH: usize = 16;
 /// Connection limit of the mutual-TLS port: enough for the operator and this token's replicas, with
 /// a margin for reconnects.
 pub(crate) const SECURE: usize = 64;
-/// Limit of the mutual-TLS port for one client address.
+/// Connection limit of the mutual-TLS port for one client address.
 pub(crate) const SECURE_EACH: usize = 8;
-/// Limit on the channels that other datacenters have opened: enough for eight datacenters of
-/// sixteen racks.
+/// Limit on the replication connections that other datacenters have opened to this node. It is
+/// enough for eight datacenters of sixteen racks.
 pub(crate) const CHANNELS: usize = 128;
 /// Limit on the connections from other datacenters that are relayed to another node.
 pub(crate) const RELAYS: usize = 128;
-/// Connection limit of the tunnel: enough for the store's replication link, an old link that is not
-/// closed yet, and the sidecar's queries to the donor.
+/// Connection limit of the tunnel, the loopback port through which the store reaches its donor. It
+/// is enough for the store's replication link, an old link that is not closed yet, and the
+/// sidecar's queries to the donor.
 pub(crate) const TUNNEL: usize = 8;
 
 /// A listener that limits open connections, in total and per address, so that one client cannot
@@ -103,8 +104,9 @@ impl LimitedListener {
         }
     }
 
-    /// Accepts the next connection within the limits. Other connections are closed at once, so that
-    /// their clients can go elsewhere. Keep the slot as long as the connection.
+    /// Accepts the next connection within the limits. Excess connections are closed at once, so
+    /// that their clients can go elsewhere. The caller must keep the returned slot while the
+    /// connection is open.
     async fn next(&self) -> (TcpStream, SocketAddr, ConnectionSlot) {
         loop {
             match self.listener.accept().await {

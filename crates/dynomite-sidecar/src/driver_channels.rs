@@ -1,5 +1,6 @@
-//! How servers and launcher clients talk to the driver, the task that runs the node's state
-//! machine. They send it [`Input`]s, and read the [`SidecarView`] that it publishes.
+//! Defines how the sidecar's other tasks talk to the *driver*, its main loop, which runs the node's
+//! state machine. The tasks send [`Input`]s to the driver, and read the [`SidecarView`] that it
+//! publishes.
 
 use std::io;
 use std::path::PathBuf;
@@ -15,17 +16,17 @@ use tokio::time::Instant;
 use crate::site::Site;
 use crate::store::{self, Store};
 
-/// Inputs that may queue for the driver. A sender waits while the queue is full.
+/// How many inputs may queue for the sidecar's main loop. A sender waits while the queue is full.
 pub const INPUT_QUEUE: usize = 256;
 
-/// The outcome of saving the node's state record to disk. Several callers may wait for the same
-/// save.
+/// The outcome of saving the node's state to disk. The error is in an `Arc` because several callers
+/// may wait for the same save.
 pub(crate) type SaveResult = Result<(), Arc<io::Error>>;
 
 #[derive(Debug)]
 pub enum Input {
-    /// A new desired document. The reply is the report after the document was accepted, or the
-    /// refusal.
+    /// The operator has sent a new configuration (desired document). The reply is the node's report
+    /// after it has accepted the document, or the reason for refusing the document.
     Desired(
         Box<NodeDesired>,
         oneshot::Sender<Result<NodeReport, RefusedDesired>>,
@@ -33,8 +34,8 @@ pub enum Input {
     /// The operator has asked for the report, which shows that the operator is running.
     OperatorHeard,
     Process(ProcessName, ProcessEvent),
-    /// A peer wants to copy or query this node's store. The flag says that its copy has begun, so
-    /// the store has forked already.
+    /// A peer wants to copy or query this node's store. The flag is true if the peer's copy has
+    /// already begun, so that the store has forked already.
     Replication(
         ReplicationAsk,
         bool,
@@ -46,7 +47,7 @@ pub enum Input {
         bool,
         oneshot::Sender<Result<(), CopyRefusal>>,
     ),
-    /// This node's tunnel could not reach its donor, or was refused by it.
+    /// This node could not reach its donor, or the donor refused the connection.
     DonorRefused {
         donor: String,
         /// The reason; the donor's own text if it sent one.
@@ -54,8 +55,9 @@ pub enum Input {
     },
     /// The data volume is too small for a copy of the donor.
     NoRoomForCopy(String),
-    /// A request to the Dynomite-manager API stops or starts a process. The string is the caller's
-    /// name. The reply is sent once the change is saved.
+    /// A caller wants to stop or start a process, through the REST API that imitates Netflix's
+    /// sidecar (Dynomite-manager). The string is the caller's name. The reply is sent once the
+    /// change is saved.
     ProcessCall(ProcessCall, String, oneshot::Sender<SaveResult>),
     /// A readiness probe was answered with "not ready".
     NotReadySeen,
@@ -64,7 +66,8 @@ pub enum Input {
     Terminate,
 }
 
-/// Why a desired document was refused, and the node's current report.
+/// Why the node refused the operator's configuration (desired document), and the node's current
+/// report.
 #[derive(Debug)]
 pub struct RefusedDesired {
     pub(crate) why: DesiredRefusal,
@@ -81,7 +84,8 @@ pub struct ReplicationAsk {
     pub(crate) token: Token,
 }
 
-/// The node's state, which the driver publishes through a `watch`.
+/// The node's current state. The sidecar's main loop publishes it to the other tasks through a
+/// `watch` channel.
 #[derive(Clone, Debug)]
 #[expect(
     clippy::struct_excessive_bools,
@@ -90,19 +94,20 @@ pub struct ReplicationAsk {
 pub struct SidecarView {
     pub report: NodeReport,
     pub desired: Option<Arc<NodeDesired>>,
-    /// `/startupz`: the other containers may start.
+    /// The result of the startup probe `/startupz`: whether the other containers may start.
     pub started: bool,
-    /// `/readyz`.
+    /// The result of the readiness probe `/readyz`.
     pub ready: bool,
-    /// `/livez`.
+    /// The result of the liveness probe `/livez`.
     pub live: bool,
-    /// The node that this node copies. The tunnel connects only to this donor, and drops its
-    /// streams when the donor changes.
+    /// The node from which this node copies its data. The sidecar relays the store's replication
+    /// connections only to this donor, and closes them when the donor changes.
     pub donor: Option<Donor>,
-    /// Whether peers may copy this node. Their streams are closed at once when this turns false,
-    /// because from then on the store's data may be incomplete.
+    /// Whether peers may copy this node's data. When this turns false, their replication streams
+    /// are closed at once, because from then on the store's data may be incomplete.
     pub donates: bool,
-    /// Whether the peers in the desired document may be served to the engine as its seed list.
+    /// Whether the sidecar may give the engine its list of peers (the seeds) from the operator's
+    /// configuration.
     pub serves_seeds: bool,
     /// Where this node's store can be reached now.
     pub store_socket: PathBuf,

@@ -1,4 +1,4 @@
-//! Renders `dynomite.yml`, for our engine and for Netflix's.
+//! Renders the engine's configuration file `dynomite.yml`, for our engine and for Netflix's.
 
 use dynomite_api::contract::NodeDesired;
 use dynomite_api::settings::{EngineValue, SettingError, engine_value};
@@ -6,19 +6,19 @@ use serde_yaml::{Mapping, Value};
 
 use crate::site::Site;
 
-/// The root key of the file. Netflix's engine reports its statistics under this key, and Netflix's
-/// Dynomite-manager accepted no other key.
+/// The root key of `dynomite.yml`. Netflix's engine reports its statistics under this key, and
+/// Netflix's sidecar (Dynomite-manager) accepted no other key.
 const ROOT: &str = "dyn_o_mite";
 
-/// How often the engine fetches seeds, milliseconds. Engines learn a peer's new address about this
-/// long after their sidecars.
+/// How often the engine fetches its list of peers (the seeds) from the sidecar, in milliseconds. So
+/// an engine learns a peer's new address about this much later than its sidecar.
 const SEEDS_INTERVAL_MS: u64 = 1000;
 
 /// The longest backoff before the engine reconnects to its store, in milliseconds. It is short
 /// because the store's socket disappears and reappears with every restart.
 const MAX_STORE_BACKOFF_MS: u64 = 1000;
 
-/// The text of `dynomite.yml`. An error says what to change in the resource.
+/// Renders `dynomite.yml`. An error says what to change in the DynomiteCluster.
 pub(crate) fn engine_conf(desired: &NodeDesired, site: &Site) -> Result<String, SettingError> {
     let mut pool = Mapping::new();
     let mut put = |key: &str, value: Value| pool.insert(key.into(), value);
@@ -53,12 +53,12 @@ pub(crate) fn engine_conf(desired: &NodeDesired, site: &Site) -> Result<String, 
         put(key, further(key, text)?);
     }
     let root = Mapping::from_iter([(ROOT.into(), pool.into())]);
-    // Strings, numbers and booleans under string keys always serialise.
+    // Ignore the error, because strings, numbers and booleans under string keys always serialise.
     Ok(serde_yaml::to_string(&root).unwrap_or_default())
 }
 
-/// Validates a datacenter or rack name. These names also appear in seed lists, which use `:` and
-/// `|` as separators.
+/// Validates a datacenter or rack name. It must not contain `:` or `|`, because the engine's list
+/// of peers uses these as separators.
 fn name(key: &str, text: &str) -> Result<Value, SettingError> {
     let bad = |c: char| c.is_whitespace() || c.is_control() || c == ':' || c == '|';
     if text.is_empty() || text.contains(bad) {

@@ -18,7 +18,8 @@ use tokio::time::error::Elapsed;
 
 use crate::http::BoxError;
 
-/// The longest answer that is read; Netflix's `/info` has about 6 KiB for each peer.
+/// Size limit for a response body, in bytes. The `/info` of Netflix's engine has about 6 KiB for
+/// each peer.
 const BODY_LIMIT: usize = 4 << 20;
 
 /// How many bytes of an error response are quoted in an error.
@@ -87,7 +88,7 @@ impl InfoReader {
     /// the connection, so that a late response cannot be mistaken for the response to the next
     /// call.
     pub(crate) async fn read(&mut self, admin: SocketAddr) -> Result<Value, EngineError> {
-        // The kept connection may belong to an earlier run of the engine.
+        // Fall back to a new connection, because the engine may have restarted since the last call.
         if let Some(kept) = self.kept.take()
             && let Ok(info) = self.read_over(kept).await
         {
@@ -127,14 +128,15 @@ pub(crate) async fn post(
     Ok(answered.body)
 }
 
-/// Reads a cutover point for a warm-up: the store's replication offset, together with the writes
-/// that this offset includes.
+/// Reads a cutover point, at which a node in warm-up can switch from copying this node to applying
+/// live writes. The point is the store's replication offset, together with the writes that this
+/// offset includes.
 pub(crate) async fn read_cut(admin: SocketAddr) -> Result<CutObservation, EngineError> {
     let asked = async {
         let answered = exchange(admin, Method::GET, "/cut", Bytes::new()).await?;
         if answered.status == StatusCode::OK {
-            // Netflix's engine answers 200 OK for every path, so the body may not be a cutover
-            // point.
+            // Treat an unparsable body as "no cutover point", because Netflix's engine answers 200
+            // OK for every path.
             let cut = serde_json::from_slice::<CutPoint>(&answered.body);
             return Ok(cut.map_or_else(
                 |_| CutObservation::Unnumbered {
@@ -144,8 +146,8 @@ pub(crate) async fn read_cut(admin: SocketAddr) -> Result<CutObservation, Engine
             ));
         }
         let why = answered.words();
-        // If the engine numbers its writes, the failure is temporary, and a later request can
-        // return a cutover point.
+        // Report a temporary error if the engine gives its writes sequence numbers, because a later
+        // request can then return a cutover point.
         match received(admin).await? {
             Some(_) => Err(EngineError::Refused(why)),
             None => Ok(CutObservation::Unnumbered { why }),
@@ -154,7 +156,8 @@ pub(crate) async fn read_cut(admin: SocketAddr) -> Result<CutObservation, Engine
     tokio::time::timeout(PEER_REQUEST_TIMEOUT, asked).await?
 }
 
-/// The numbered writes that the engine has received; `None` if it does not number writes.
+/// The sequence numbers of the writes that the engine has received; `None` if the engine does not
+/// number writes.
 pub(crate) async fn read_received(admin: SocketAddr) -> Result<Option<Received>, EngineError> {
     tokio::time::timeout(PEER_REQUEST_TIMEOUT, received(admin)).await?
 }
@@ -182,7 +185,7 @@ pub(crate) async fn read_written(
     tokio::time::timeout(PEER_REQUEST_TIMEOUT, asked).await?
 }
 
-/// The addresses in the engine's ring map.
+/// Reads the addresses of all nodes that the engine knows.
 pub(crate) async fn read_ring(admin: SocketAddr) -> Result<RingView, EngineError> {
     let asked = tokio::time::timeout(PEER_REQUEST_TIMEOUT, get(admin, "/cluster_describe"));
     let body = asked.await??;

@@ -1,4 +1,5 @@
-//! Shared by the plain and the mutual-TLS server: listening, requests, responses.
+//! Helps the sidecar's two HTTP servers (plain and mutual TLS) to listen, read requests and build
+//! responses.
 
 use std::convert::Infallible;
 use std::fmt::Display;
@@ -34,7 +35,7 @@ const HEAD_LIMIT: usize = 16 * 1024;
 /// Connections that the kernel queues until they are accepted.
 const BACKLOG: i32 = 128;
 
-/// The error of a body with a size limit.
+/// The error from reading an HTTP body that has a size limit.
 pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 pub(crate) type Answer = Response<Full<Bytes>>;
@@ -133,7 +134,7 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     if address.is_ipv6() {
         socket.set_only_v6(false)?;
     }
-    // After a crash, the restarted sidecar must be able to bind its ports at once.
+    // Set `SO_REUSEADDR`, so that a sidecar that restarts after a crash can bind its ports at once.
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;

@@ -1,5 +1,5 @@
-//! Why a snapshot, the staging of a restore, or a bucket request failed, in the form that the
-//! node's report uses.
+//! Describes why a snapshot, the download for a restore, or a bucket request failed, in the form
+//! that the node reports to the operator.
 
 use dynomite_api::contract::{
     BucketAnswer, FAILURE_DAMAGED, FAILURE_DIGEST_DIFFERS, FAILURE_NOT_WHOLE, RestoreState,

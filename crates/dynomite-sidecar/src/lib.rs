@@ -1,5 +1,5 @@
-//! The sidecar of a node: it checks health, warms the store up from a replica, and uploads
-//! snapshots and the log, all under the operator's direction.
+//! Implements the sidecar of a node. It checks the node's health, warms the store up from a
+//! replica, and uploads snapshots and the log of writes, all under the operator's direction.
 //!
 //! ```text
 //!  operator ── PUT /v1/desired ──▶ secure_port ── Input ──▶ run::driver ◀──▶ dynomite-lifecycle
@@ -8,19 +8,20 @@
 //!                                       launch, store, engine_rest, peer_client, the volume
 //! ```
 //!
-//! This crate decides nothing about health or data. The driver gives each observation to the
-//! lifecycle as an event, and runs the commands that come back. The program's `main` is in
-//! `dynomite-sidecar-bin`, and its commands that read backups are in `dynomite-recovery`.
+//! This crate decides nothing about health or data. The state machine in `dynomite-lifecycle` does.
+//! The *driver*, the sidecar's main loop, gives each observation to that state machine as an event,
+//! and runs the commands that come back. The program's `main` is in `dynomite-sidecar-bin`, and its
+//! commands that read backups are in `dynomite-recovery`.
 //!
 //! # A warm-up
 //!
-//! 1. The operator lists donors in the desired document.
+//! 1. The operator lists donors in the node's configuration (the desired document).
 //! 2. The lifecycle's `warm_up` chooses a donor, and `run::donor_task` asks that node's sidecar.
 //! 3. For `Command::CopyDonor`, the `copy_donor` of the store's client, such as
 //!    `store::redis::client`, sends `REPLICAOF` (also known as `SLAVEOF`) with the loopback port of
 //!    `tunnel`. memcached is filled key by key.
-//! 4. The tunnel connects the store to the donor's `secure_port::copies`, until the lifecycle stops
-//!    the stream at the cutover.
+//! 4. The tunnel, a local TCP proxy, connects the store to the donor's `secure_port::copies`. The
+//!    lifecycle stops the stream at the cutover, when the node switches to live writes.
 //!
 //! # Layers
 //!
@@ -28,17 +29,17 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `run` | The driver, and its tasks for the store, the engine, the donor and the disk. |
+//! | `run` | The main loop, and its tasks for the store, the engine, the donor and the disk. |
 //! | `secure_port` | The mutual-TLS port, for the operator and for other sidecars. |
-//! | `plain_port` | Probes, metrics and seeds. |
-//! | `snapshot` | Uploads snapshots and the log, and stages a restore. |
+//! | `plain_port` | The plain HTTP port, for probes, metrics and the engine's list of peers. |
+//! | `snapshot` | Uploads snapshots and the log of writes, and downloads the data of a restore. |
 //! | `comparison` | Compares replicas and repairs keys. |
 //! | `gateway` | Connections to and from other datacenters. |
 //! | `tunnel` | The loopback port at which the store finds its donor. |
 //! | `launch` | PID 1 of each container, which starts and stops one process. |
 //! | `peer_client`, `engine_rest` | The clients of other sidecars and of the engine. |
 //! | `engine_conf` | The engine's configuration file. |
-//! | `driver_channels` | The driver's inputs, and the view that it publishes. |
+//! | `driver_channels` | The main loop's inputs, and the node state that it publishes. |
 //! | `store` | The interface that each kind of store implements. |
 //! | `copy_stream` | The stream through which a store gets a copy. |
 //! | `volume`, `memory_limit` | The free space on the data volume, and a container's memory limit. |

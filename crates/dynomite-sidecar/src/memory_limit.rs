@@ -1,4 +1,5 @@
-//! The memory limit of a launcher's container, which is visible only inside that container.
+//! Reads a container's memory limit, and passes it to the sidecar through a file. The limit is
+//! visible only inside that container.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,21 +14,22 @@ const LIMITS: [&str; 2] = [
     "/sys/fs/cgroup/memory/memory.limit_in_bytes",
 ];
 
-/// Larger values (bytes) mean no limit.
+/// A limit of this many bytes or more means that the container has no limit.
 const NO_LIMIT: u64 = 1 << 60;
 
 fn path(sockets: &Path, name: &str) -> PathBuf {
     sockets.join(format!("{name}.memory"))
 }
 
-/// The limit of this process's container, bytes; `None` if unlimited or unknown.
+/// The memory limit of this process's container, in bytes; `None` if unlimited or unknown.
 pub fn own() -> Option<u64> {
     LIMITS
         .iter()
         .find_map(|file| parse(&fs::read_to_string(file).ok()?))
 }
 
-/// Writes the limit to a file for the sidecar. The limit can change while the container runs.
+/// Writes this container's memory limit to a file for the sidecar. Call this periodically, because
+/// the limit can change while the container runs.
 pub(crate) fn publish(sockets: &Path, name: &str) {
     let found = own();
     let path = path(sockets, name);
@@ -43,12 +45,13 @@ pub(crate) fn publish(sockets: &Path, name: &str) {
     }
 }
 
-/// The limit of a launcher's container, bytes; `None` if unlimited or unknown.
+/// The memory limit that the container `name` has published, in bytes; `None` if unlimited or
+/// unknown.
 fn read(sockets: &Path, name: &str) -> Option<u64> {
     parse(&fs::read_to_string(path(sockets, name)).ok()?)
 }
 
-/// The limit of the store's container, as [`read`] gives it.
+/// The memory limit of the store's container, in bytes; `None` if unlimited or unknown.
 pub(crate) fn of_store(site: &Site) -> Option<u64> {
     read(&sockets_dir(&site.run_dir), ProcessName::Store.name())
 }

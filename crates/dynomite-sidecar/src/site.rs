@@ -1,4 +1,4 @@
-//! The paths, addresses and ports of one node.
+//! Defines the paths, addresses and ports of one node.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -8,20 +8,21 @@ use dynomite_api::contract;
 use dynomite_lifecycle::ProcessName;
 use dynomite_protocol::store::volume::STORE_FOLDER;
 
-/// The directory with the sockets of a pod's launchers.
+/// The directory with the control sockets of the containers' supervisor processes (the launchers).
 pub(crate) fn sockets_dir(run_dir: &Path) -> PathBuf {
     run_dir.join("launch")
 }
 
-/// A marker file, which shows that a launcher's program has failed to write to the data volume.
+/// The path of a marker file, which shows that the supervised program `name` has failed to write to
+/// the data volume.
 pub(crate) fn failed_write_note(sockets: &Path, name: &str) -> PathBuf {
     sockets.join(format!("{name}.failed-write"))
 }
 
 /// The node's directories, addresses and ports.
 ///
-/// In a pod they all have the fixed values from `dynomite_api::contract`. Several nodes on one
-/// machine differ in their directories and addresses.
+/// In a pod they all have the fixed values from `dynomite_api::contract`. Outside Kubernetes,
+/// several nodes can share one machine by using different directories and addresses.
 #[derive(Clone, Debug)]
 pub struct Site {
     /// The volume shared by the pod's containers.
@@ -32,13 +33,13 @@ pub struct Site {
     /// The listen address of the client port, the peer port and the sidecar's two ports. An
     /// unspecified address means every address of the machine.
     pub listen: IpAddr,
-    /// The listen address of the ports that only this node's own processes use: the engine's REST
-    /// port and the replication tunnel.
+    /// The listen address of the ports that only this node's own processes use. These are the
+    /// engine's REST port, and the port through which the store reaches its donor.
     pub local: IpAddr,
     /// The pod's address, which changes with the pod; `None` outside Kubernetes.
     pub address: Option<IpAddr>,
     pub ports: Ports,
-    /// The node's name, for reports made before a desired document is known.
+    /// The node's name, for the reports that are sent before the node has its configuration.
     pub node: String,
     /// The pod's UID; empty outside Kubernetes.
     pub pod_uid: String,
@@ -59,7 +60,7 @@ pub struct Ports {
     /// The plain HTTP port: probes, metrics and the read-only REST paths
     #[arg(long = "plain-port", default_value_t = contract::PORT_PLAIN)]
     pub(crate) plain: u16,
-    /// The mutual-TLS port: desired document, report, replication
+    /// The mutual-TLS port: for the node's configuration and status report, and for replication
     #[arg(long = "secure-port", default_value_t = contract::PORT_SECURE)]
     pub(crate) secure: u16,
     /// The loopback port through which the store replicates from its donor
@@ -86,14 +87,14 @@ pub struct PodArguments {
     /// The name of the node, and of its pod
     #[arg(long, env = contract::env::POD_NAME, default_value = "")]
     node: String,
-    /// The pod's UID. The operator addresses its permissions to serve and its load requests to this
-    /// UID
+    /// The pod's UID. The operator uses it to address this very pod when it permits a node to
+    /// serve, or tells a node to load data
     #[arg(long, env = contract::env::POD_UID, default_value = "")]
     pod_uid: String,
     /// The directory of sockets and files that the pod's processes share
     #[arg(long, default_value = contract::DIR_RUN)]
     run_dir: PathBuf,
-    /// The directory for the node's data and for staged backups
+    /// The directory for the node's data, and for backups that are downloaded for a restore
     #[arg(long, default_value = contract::DIR_DATA)]
     data_dir: PathBuf,
     /// The directory with `tls.crt`, `tls.key` and `ca.crt`
@@ -110,7 +111,7 @@ pub struct PodArguments {
 impl PodArguments {
     /// The [`Site`] of a pod, with the default ports.
     pub fn site(&self) -> Site {
-        // The store changes to its data directory at startup, so relative paths would break.
+        // Make the paths absolute, because the store changes to its data directory at startup.
         let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
         let address = std::env::var(contract::env::POD_IP).ok();
         let address = address.and_then(|text| text.parse().ok());
@@ -118,7 +119,7 @@ impl PodArguments {
             run_dir: absolute(&self.run_dir),
             data_dir: absolute(&self.data_dir),
             tls_dir: absolute(&self.tls_dir),
-            // The IPv6 wildcard also covers IPv4.
+            // Use the IPv6 wildcard in a pod with an IPv6 address. That wildcard also covers IPv4.
             listen: self.listen.unwrap_or(match address {
                 Some(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
                 _ => Ipv4Addr::UNSPECIFIED.into(),
@@ -142,22 +143,23 @@ impl Site {
         failed_write_note(&sockets_dir(&self.run_dir), ProcessName::Store.name())
     }
 
-    /// The store's socket while its data is unproven.
+    /// The path of the store's socket while the node has no proof. The engine does not connect to
+    /// this path.
     pub fn store_private_socket(&self) -> PathBuf {
         self.run_dir.join("private/store.sock")
     }
 
-    /// The store's socket while its data is proven: the path in `dynomite.yml`.
+    /// The path of the store's socket while the node has a proof. The engine connects to this path.
     pub fn store_socket(&self) -> PathBuf {
         self.run_dir.join("store.sock")
     }
 
-    /// The staged data of the restore with this UID.
+    /// The file with the downloaded (staged) backup for the restore with this UID.
     pub fn staged(&self, restore: &str) -> PathBuf {
         self.restore_dir().join(format!("{restore}.rdb"))
     }
 
-    /// The store's data from before the restore with this UID.
+    /// The file with the store's data from before the restore with this UID, kept for a rollback.
     pub(crate) fn previous(&self, restore: &str) -> PathBuf {
         self.restore_dir().join(format!("{restore}.previous.rdb"))
     }
@@ -191,12 +193,12 @@ impl Site {
         self.run_dir.join("private/keys.sock")
     }
 
-    /// The ring's CA, for administrators who run a client in the store's container.
+    /// The file with the ring's CA, for administrators who run a client in the store's container.
     pub(crate) fn authorities(&self) -> PathBuf {
         self.run_dir.join("ca.crt")
     }
 
-    /// The key for the encryption between peers that Netflix's engine uses.
+    /// The file with the key that Netflix's engine uses to encrypt traffic between peers.
     pub(crate) fn netflix_key(&self) -> PathBuf {
         self.run_dir.join("conf/dynomite.pem")
     }
@@ -215,8 +217,8 @@ impl Site {
         SocketAddr::new(self.local, self.ports.replication)
     }
 
-    /// The address at which the engine acts as a primary for its store, to feed it the replicated
-    /// writes.
+    /// The address at which the engine acts as a Redis primary for its own store, to send the store
+    /// the replicated writes.
     pub(crate) fn feed(&self) -> SocketAddr {
         SocketAddr::new(self.local, contract::PORT_STORE_FEED)
     }

@@ -1,4 +1,4 @@
-//! Volumes that fill or fail, under real stores, engines and sidecars.
+//! Tests how a ring of real stores, engines and sidecars behaves when its volumes fill up or fail.
 
 use std::fs;
 use std::path::PathBuf;
@@ -28,7 +28,7 @@ fn on_small_volumes(with_kvrocks: bool) -> impl Iterator<Item = (Trial, u64)> {
         })
 }
 
-/// Sets a key to bytes that no store can compress, and returns the error.
+/// Sets a key to random bytes, which compress badly. Returns the error if the write is refused.
 fn set_large(client: &mut Connection, key: u64, kibibytes: usize) -> Option<String> {
     static LETTERS: LazyLock<String> = LazyLock::new(|| {
         let mut random = Random(0);
@@ -41,7 +41,7 @@ fn set_large(client: &mut Connection, key: u64, kibibytes: usize) -> Option<Stri
     }
 }
 
-/// The file to which a stopped store has appended last.
+/// The path of the append-only file to which the node's stopped store wrote last.
 fn last_file(trial: &Trial, node: usize) -> PathBuf {
     let store = trial.ring.node(node).path().join("data/store");
     let files = fs::read_dir(store.join("appendonlydir"))
@@ -54,7 +54,8 @@ fn last_file(trial: &Trial, node: usize) -> PathBuf {
     last.unwrap_or(store.join("appendonly.aof"))
 }
 
-/// Writes zeros into the middle of the file: before an `RPUSH`, or in place of it.
+/// Corrupts the node's last append-only file with zeros near its middle. The zeros replace an
+/// `RPUSH` if `replaces_write` is set. Otherwise they are inserted before the `RPUSH`.
 fn make_hole(trial: &Trial, node: usize, replaces_write: bool) {
     let mut bytes = fs::read(last_file(trial, node)).unwrap();
     let is_at = |at: &usize, start: &[u8]| bytes[*at..].starts_with(start);
@@ -116,8 +117,8 @@ fn holes_in_all_files_wait_for_room_and_cost_no_write_as_root() {
             make_hole(&trial, node, false);
         }
         for volume in trial.ring.volumes() {
-            // Remove the ballast file, which the node would delete to free space. A node that has
-            // run only briefly has no ballast yet.
+            // Remove the ballast (a file that reserves space for emergencies), because the node
+            // would delete it to free space. A node that has run only briefly has no ballast yet.
             let ballast = volume.path().join(".dynomite/ballast");
             if ballast.exists() {
                 fs::remove_file(ballast).unwrap();
@@ -200,7 +201,8 @@ fn a_ring_stops_growing_before_its_volumes_are_full_as_root() {
     }
 }
 
-/// The store's own rewrites begin only at 64 MiB.
+/// Tests that the sidecar triggers rewrites of the append-only file to free space. The store's
+/// automatic rewrites cannot help here, because they begin only at 64 MiB.
 #[test]
 fn a_rewrite_frees_space_if_it_fits_as_root() {
     for (mut trial, size) in on_small_volumes(false) {
@@ -315,8 +317,8 @@ fn a_store_that_refuses_large_writes_says_so() {
     let mut client = trial.ring.client(leader);
     let refusal = (0..400).find_map(|key| set_large(&mut client, key, 100));
     assert!(refusal.is_some_and(|it| it.starts_with("OOM")));
-    // Delete some keys, so that the memory usage looks normal, and only the refused write can cause
-    // the finding.
+    // Delete some keys, so that the memory usage looks normal. Then only the refused write can make
+    // the node report `MemoryNearlyFull`.
     trial.ask(leader, &["DEL", "0", "1", "2", "3", "4", "5", "6", "7"]);
     let finding = trial.wait_for_finding(&[leader], "MemoryNearlyFull");
     assert!(finding.contains("has refused writes"), "{finding}");

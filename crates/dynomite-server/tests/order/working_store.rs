@@ -1,4 +1,5 @@
-//! The driver distinguishes an unresponsive store that is busy from one that is frozen.
+//! Tests how a leader's engine treats an unresponsive store. The engine must tell a busy store from
+//! a frozen store.
 
 use dynomite_rig::{Reply, Shape, alone, eventually};
 use rustix::process::{Signal, kill_process};
@@ -52,8 +53,8 @@ fn a_leader_that_the_majority_needs_keeps_its_lead_while_its_store_stalls_on_a_l
     let (before, mut client) = (term(), ring.client(leader));
 
     kill_process(ring.store_pid(leader), Signal::STOP).unwrap();
-    // Each request waits for its full timeout, so the two together take longer than any other
-    // timeout of the leader.
+    // Send two requests, each of which waits for its full timeout. The store then stays frozen for
+    // longer than any other timeout of the leader.
     for value in ["x".repeat(9 << 20), "y".to_owned()] {
         assert!(matches!(client.ask(&["SET", "k", &value]), Reply::Error(_)));
     }

@@ -1,4 +1,5 @@
-//! Nodes on arm64 and on this machine's CPU architecture share a ring, its backups and its archive.
+//! Tests that an arm64 node and nodes of this machine's CPU architecture can share a ring, its
+//! backups and its archive of writes.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -9,7 +10,7 @@ use jiff::Timestamp;
 
 use super::MILLISECOND;
 
-/// The node on arm64. It takes the backups while it is a follower.
+/// The index of the node that runs on arm64. This node takes the backups while it is a follower.
 const ARM: usize = 2;
 
 /// Writes a wrapper script that runs the arm64 binary for one node. The script recognises the node
@@ -55,7 +56,7 @@ fn a_ring_and_its_backups_are_shared_with_arm64() {
     ring.wait_until("arm64 follows", |it| it.leads(0) || it.leads(1));
     let (bases, _) = archive.back_up(&mut ring);
 
-    // The node on arm64 now leads, and writes the archive.
+    // Make the arm64 node the leader, so that it uploads the writes to the archive.
     for node in ring.nodes() {
         ring.change(node, |it| it.log.yields = node != ARM);
     }

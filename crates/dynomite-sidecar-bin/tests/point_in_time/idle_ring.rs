@@ -1,5 +1,6 @@
-//! An idle ring does not rewrite the head objects of its archive, but writes to a single token keep
-//! the heads of all tokens up to date.
+//! Tests when a ring updates the head objects in its archive of writes. A head object states up to
+//! which time the archive has all writes of one token. An idle ring must not rewrite the head
+//! objects. But writes to a single token must keep the head objects of all tokens up to date.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -8,7 +9,8 @@ use dynomite_rig::{Archive, SidecarRing, stores};
 use jiff::Timestamp;
 use serde_json::Value;
 
-/// For each head object in the bucket, the time up to which its chain has all writes.
+/// For each head object in the bucket, the time up to which the archive has all writes of that
+/// token.
 fn heads(archive: &Archive) -> Vec<Timestamp> {
     let until = |key: String| {
         let head: Value = serde_json::from_slice(&fs::read(archive.file(&key)).unwrap()).unwrap();
@@ -39,7 +41,8 @@ fn heads_rest_only_while_no_token_gets_writes() {
     });
     assert_eq!(heads(&archive), resting);
 
-    // If the ring were lost now, it could be restored up to the earliest time among its heads.
+    // Measure how much the loss of the ring would cost. A restore can reach only the earliest time
+    // up to which every token's writes are archived.
     let (first_write, began, mut client) = (Timestamp::now(), Instant::now(), ring.client(0));
     let (most, mut worst) = (interval + Duration::from_secs(5), Duration::ZERO);
     while began.elapsed() < most + 2 * interval {

@@ -1,5 +1,5 @@
-//! A ring archives its writes while faults are injected, and is then restored to chosen points in
-//! time.
+//! Tests point-in-time recovery. A ring archives its writes while the test injects faults. The test
+//! then restores the ring to chosen points in time.
 
 mod arm64;
 mod idle_ring;
@@ -24,7 +24,8 @@ use jiff::Timestamp;
 
 use writer::Writer;
 
-/// A node of the last rack, which is never killed.
+/// The node to which the test's clients connect. It is in the last rack, and the test never kills
+/// it.
 const COORDINATOR: usize = 5;
 const MILLISECOND: Duration = Duration::from_millis(1);
 
@@ -57,8 +58,8 @@ fn each_time_gives_exactly_the_writes_up_to_it() {
     Archive::wait_for(&mut scene.ring, after_flush);
     assert_eq!(scene.archive.heads().len(), 2, "a chain has broken");
 
-    // Two times that bracket one write: a restore to the first time must not have the write, and a
-    // restore to the second must have it.
+    // Add the times just before and just after one write. A restore to the first time must not have
+    // the write, and a restore to the second time must have it.
     let write = &writers[0].writes()[writers[0].count() - 10];
     times.extend([write.sent - MILLISECOND, write.acknowledged]);
     for time in &times {
@@ -82,8 +83,8 @@ fn each_time_gives_exactly_the_writes_up_to_it() {
         (bases, scene.after_more_writes(&writers))
     });
     wrong_deletion::undo(&mut scene, &new_bases);
-    // The old chains can still be restored, so restoring to a time before the previous restore
-    // undoes that restore.
+    // Undo the previous restore by restoring to an earlier time. This must work, because the
+    // archive keeps the writes from before a restore.
     scene.restore(&bases, &writers, times[1]);
     assert_eq!(
         scene.archive.heads().len(),
@@ -113,7 +114,8 @@ impl Scene {
         scene
     }
 
-    /// Waits until all nodes serve, and both leaders are in the first two racks.
+    /// Waits until all nodes serve, and the leaders of both tokens are in the first two racks.
+    /// Returns these leaders.
     fn leaders(&mut self) -> Vec<usize> {
         let leaders = |ring: &SidecarRing| (0..4).filter(|it| ring.leads(*it)).collect::<Vec<_>>();
         self.ring.wait_until("each group has one leader", |ring| {
@@ -156,7 +158,8 @@ impl Scene {
                 .all(|group| ring.replicas(group).any(|it| failure(it).is_some()))
         });
         self.after_more_writes(writers);
-        // These leaders never upload their last writes, so their successors must.
+        // Kill the leaders while the bucket is down. They never upload their last writes, so the
+        // next leaders must upload those writes.
         let leaders = self.leaders();
         self.ring.switch(&leaders, false);
         let times = [Timestamp::now(), self.after_more_writes(writers)];
@@ -164,8 +167,8 @@ impl Scene {
         self.ring.switch(&leaders, true);
         self.ring.wait_until_all_serve();
         Archive::wait_for(&mut self.ring, Timestamp::now());
-        // Now the restarted nodes become leaders, while the sidecars of the old leaders keep
-        // running.
+        // Kill only the engine or the store of each leader. So the restarted nodes become leaders
+        // while the sidecars of the old leaders keep running.
         for (leader, process) in self
             .leaders()
             .into_iter()
@@ -178,7 +181,8 @@ impl Scene {
         times.into()
     }
 
-    /// Builds the snapshot of each group for `time`, and checks it.
+    /// For each token, replays the archived writes up to `time` on top of the base backup. Checks
+    /// and returns the resulting snapshots.
     fn derive(&self, bases: &[Base], writers: &[Writer], time: Timestamp) -> Vec<RestorePart> {
         let derive = |(base, writer): (_, &Writer)| {
             let part = self.archive.derive(&self.ring, &self.scratch, base, time);
@@ -188,7 +192,8 @@ impl Scene {
         bases.iter().zip(writers).map(derive).collect()
     }
 
-    /// Starts a standalone store from a snapshot. By that store's clock, no key has expired yet.
+    /// Starts a standalone store from a snapshot. The store's clock is set back, so that no key has
+    /// expired yet.
     fn load(&self, part: &RestorePart) -> Store {
         let (entry, key) = (entry(part), EncryptionKey::new(Archive::KEY));
         let context = format!("{}/{}", part.context, entry.token);

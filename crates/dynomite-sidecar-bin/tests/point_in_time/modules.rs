@@ -1,4 +1,5 @@
-//! Tests the values and indexes of store modules in the archive, and the removal of a module.
+//! Tests that point-in-time recovery restores the values and indexes of Redis modules. Also tests
+//! the removal of a module.
 
 use dynomite_api::contract::{ModuleUse, NodeReport};
 use dynomite_protocol::store::{Module, Modules};

@@ -1,5 +1,6 @@
-//! Sends numbered writes to one group, and computes which data a restore to a given time may have.
-//! The check relies only on the client's clock and on the replies, never on the archive.
+//! Sends numbered writes to the keys of one token, and computes which data a restore to a given
+//! time may have. The check relies only on the client's clock and on the replies, never on the
+//! archived writes.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -11,8 +12,9 @@ const KEYS: [&str; 12] = [
     "count", "string", "list", "hash", "set", "sorted", "stream", "bits", "odd", "answer", "short",
     "renewed",
 ];
-/// A write script whose data shows any lost or duplicated effect. The client may retry the script
-/// after an error. The reply has the values of the two keys with a TTL.
+/// The script that performs write number `n`. It changes keys of many types, so that any lost or
+/// duplicated change shows in the data. The client may retry the script after an error. The reply
+/// has the values of the two keys with a TTL.
 const WRITE: &str = "local n, call = tonumber(ARGV[1]), redis.call
 if tonumber(call('GET', KEYS[1]) or 0) < n then
   call('INCR', KEYS[1])
@@ -35,7 +37,7 @@ return call('GET', KEYS[10])";
 pub(super) struct Write {
     pub(super) sent: Timestamp,
     pub(super) acknowledged: Timestamp,
-    /// The values of `short` and `renewed` after the write.
+    /// The values of the two keys with a TTL, `short` and `renewed`, after this write.
     expiring: Vec<usize>,
 }
 
@@ -94,7 +96,7 @@ impl Writer {
             acknowledged,
             expiring,
         });
-        // Space the writes out, so that for most milliseconds only one result is correct.
+        // Sleep between writes, so that most points in time have only one correct restore result.
         std::thread::sleep(Duration::from_millis(5));
     }
 
@@ -134,7 +136,7 @@ impl Writer {
             for (at, key) in ["short", "renewed"].into_iter().enumerate() {
                 let value = numbers([ask(*database, &format!("GET @{key}")).text()]).pop();
                 let expected = own[..count].last().map(|it| it.expiring[at]);
-                // If the next write has found the key, it had not expired at this time.
+                // If the next write still found the key, the key had not expired at `time`.
                 let was_alive = own.get(count).is_some_and(|it| it.expiring[at] > 1);
                 if value.is_some() || was_alive && keeps_expired {
                     assert_eq!(value, expected, "{key} of {what}");

@@ -1,4 +1,5 @@
-//! Finds and undoes a `DEL` as the plugin does, through `dynomite-sidecar keys` and real engines.
+//! Tests that an accidental `DEL` can be found and undone. Like the kubectl plugin, the test uses
+//! `dynomite-sidecar keys` and real engines.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -59,7 +60,8 @@ pub(super) fn undo(scene: &mut Scene, bases: &[Base]) {
     other.expect("DEL lost:0", ":1");
 }
 
-/// Gives one group's snapshot a manifest, and returns the name of its directory.
+/// Turns one token's snapshot into a complete backup by writing a backup manifest. Returns the name
+/// of the backup's directory.
 fn complete(scene: &Scene, part: &RestorePart, time: Timestamp) -> String {
     let (uid, id) = part.context.split_once('/').unwrap();
     let started = BackupId::parse(id).unwrap().started();

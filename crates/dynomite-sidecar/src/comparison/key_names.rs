@@ -1,8 +1,9 @@
-//! Converts between plain key names and names that are qualified with their database.
+//! Converts between plain key names and qualified names, which include the number of the key's
+//! database.
 //!
-//! Inside a sidecar, every name is qualified. A comparison that covers only database 0 sends plain
-//! names, as sidecars of older releases do. Qualifying these names on receipt ensures that no
-//! client's key is mistaken for a key of another database.
+//! Inside a sidecar, every name is qualified. A comparison of replicas that covers only database 0
+//! sends plain names, as sidecars of older releases do. The receiver qualifies these names, so that
+//! it never mistakes a client's key for a key of another database.
 
 use dynomite_api::contract::{CompareAsk, Key};
 use dynomite_protocol::database::{Database, QualifiedKey};

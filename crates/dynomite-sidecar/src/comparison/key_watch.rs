@@ -1,4 +1,5 @@
-//! A connection with a `WATCH` on one key, so that a repair never overwrites a client's write.
+//! Reads and writes one key under a `WATCH`. So the repair of a key that differs between replicas
+//! never overwrites a client's write.
 
 use dynomite_api::contract::Key;
 use dynomite_protocol::database::{Database, QualifiedKey};
@@ -11,10 +12,11 @@ use crate::store::{self, StoreError};
 
 const REWRITE: &str = include_str!("rewrite.lua");
 
-/// Each method fails, and changes nothing, if the key was written since the watch began.
+/// A connection that watches one key. Each method fails, and changes nothing, if the key was
+/// written since the `WATCH`.
 pub(super) struct KeyWatch<'a> {
     connection: MultiplexedConnection,
-    /// The name within the connection's database.
+    /// The key's name, without its database number.
     key: &'a [u8],
 }
 
@@ -24,11 +26,12 @@ impl<'a> KeyWatch<'a> {
         Self::begin(store::connect(socket).await?, key, |it| it.in_store().0).await
     }
 
-    /// Watches the key through the engine, so the write goes through the leader's log to all
-    /// replicas. A change of leader aborts the watch.
+    /// Watches the key through the engine, so that a later write goes through the leader's log to
+    /// all replicas. A change of leader aborts the watch.
     pub(super) async fn at_leader(site: &Site, key: &'a Key) -> Result<Self, StoreError> {
         let port = ConnectionAddr::Tcp(site.client().ip().to_string(), site.client().port());
-        // The engine has a Unix socket only if it uses passwords or TLS.
+        // Fall back to the TCP port, because the engine has a Unix socket only if it uses passwords
+        // or TLS.
         let connection = match store::connect(ConnectionAddr::Unix(site.engine_socket())).await {
             Ok(connection) => connection,
             Err(_) => store::connect(port).await?,
@@ -36,8 +39,8 @@ impl<'a> KeyWatch<'a> {
         Self::begin(connection, key, |it| it.number().into()).await
     }
 
-    /// `number` gives the argument of `SELECT`, because the store and the engine number the same
-    /// database differently.
+    /// Selects the key's database and sends `WATCH`. `number` gives the argument of `SELECT`,
+    /// because the store and the engine number the same database differently.
     async fn begin(
         connection: MultiplexedConnection,
         key: &'a Key,
@@ -86,7 +89,8 @@ impl<'a> KeyWatch<'a> {
         }
     }
 
-    /// Writes the key again as it is, so that the followers get the leader's value.
+    /// Writes the key again with its current value, so that the leader replicates that value to the
+    /// followers.
     pub(super) async fn rewrite(self) -> Result<(), CompareError> {
         let mut script = redis::cmd("EVAL");
         script.arg(REWRITE).arg(1).arg(self.key);

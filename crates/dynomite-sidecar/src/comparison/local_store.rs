@@ -1,5 +1,6 @@
-//! The local store during a comparison: scans keys, and reads votes. A replica's *vote* on a key
-//! describes its value there: a digest and an expiry time, or that the key is absent.
+//! Reads the local store for a comparison of replicas: scans its keys, and computes its votes. A
+//! replica's *vote* on a key describes the replica's value: a digest and an expiry time, or that
+//! the key is absent.
 
 use std::path::Path;
 use std::sync::LazyLock;
@@ -25,22 +26,24 @@ static VOTES: LazyLock<String> =
 const LACKS: &str = "local found = {} \
     for i, key in ipairs(KEYS) do found[i] = redis.pcall('EXISTS', key) == 0 and 1 or 0 end return found";
 
-/// One vote as `pieces.lua` returns it: its kind, the digest, the expiry time, the weight (a
-/// measure of the value's size), and the expiry times of hash fields.
+/// The description of one key, as `pieces.lua` returns it. The fields are the kind of result, the
+/// value's digest, the expiry time, the weight (a measure of the value's size), and the expiry
+/// times of hash fields.
 type Row = (String, String, i64, usize, Vec<i64>);
 
 /// A pseudo-key. `pieces.lua` treats the definitions of all search indexes as the value of this
 /// key.
 const INDEXES: &[u8] = b"\0dynomite:indexes";
 
-/// Keys that one `SCAN` covers.
+/// The `COUNT` of each `SCAN`.
 const STEP: usize = 128;
 
-/// Longer keys (bytes) are skipped, to bound the size of messages.
+/// The longest key name that is compared, in bytes. Longer keys are skipped, to bound the size of
+/// messages.
 const KEY_MAX: usize = 1024;
 
-/// Keys that expire sooner (milliseconds) are skipped: a replica may have deleted them already, and
-/// a repair would come too late.
+/// The comparison skips keys with a shorter TTL than this. Another replica may have deleted such a
+/// key already, and fixing a difference would come too late.
 const MIN_TTL_MS: i64 = 30_000;
 
 #[derive(Debug)]
@@ -54,7 +57,8 @@ pub(super) struct LocalStore {
     value_readers: Option<&'static str>,
     has_field_expiry: bool,
     has_search: bool,
-    /// The key at which the last call ended, and the script's progress in it.
+    /// The large key that the last script call did not finish reading, and the script's progress
+    /// within that key.
     unfinished: Option<(Key, Hidden<Vec<u8>>)>,
 }
 
@@ -102,9 +106,9 @@ impl LocalStore {
         Ok(own)
     }
 
-    /// Sends a command, followed by a numbered `ECHO` that checks that the replies are still in
-    /// step. Otherwise, after a missing or extra reply, a repair could copy the value of the wrong
-    /// key.
+    /// Sends a command, followed by a numbered `ECHO`. The `ECHO` checks that each reply still
+    /// belongs to its command. Otherwise, after a missing or extra reply, the sidecar could copy
+    /// the value of the wrong key.
     async fn ask<T: FromRedisValue>(&mut self, command: &Cmd) -> Result<T, StoreError> {
         self.asked += 1;
         let (mut echo, mut beside) = (redis::cmd("ECHO"), self.connection.clone());
@@ -121,8 +125,8 @@ impl LocalStore {
         redis::from_redis_value(reply).map_err(|_| StoreError::BadReply)
     }
 
-    /// If the store is replicating from its engine's feed, promotes the store to a primary, so that
-    /// it accepts writes.
+    /// Makes the store writable. If the store is a read-only Redis replica that gets its writes
+    /// from the engine, promotes the store to a primary.
     pub(super) async fn leave_feed(&mut self) -> Result<(), StoreError> {
         let info: String = self.ask(&redis::cmd("INFO")).await?;
         if facts::follows_feed(&Info::parse(&info)) {
@@ -213,9 +217,9 @@ impl LocalStore {
             .collect())
     }
 
-    /// Returns the votes on as many leading keys as one short script call can read. A large key
-    /// takes several calls, so the result may be empty. With `resumes`, the call continues where
-    /// the previous call stopped.
+    /// Describes the values of the first few `keys` (one vote per key), as many as one short script
+    /// call can read. A large key takes several calls, so the result may be empty. With `resumes`,
+    /// the call continues where the previous call stopped.
     pub(super) async fn votes_in_pieces(
         &mut self,
         keys: &[Key],
@@ -272,12 +276,13 @@ impl LocalStore {
         ))
     }
 
-    /// Returns the votes on the leading keys, at least one, reading each key in a single step. Uses
-    /// the digests that the sidecars of all releases know.
+    /// Describes the values of the first few `keys` (one vote per key, and at least one). Reads
+    /// each key in a single step, and uses the digests that the sidecars of all releases know.
     pub(super) async fn votes_at_once(&mut self, keys: &[Key]) -> Result<Vec<KeyVote>, StoreError> {
         if self.value_readers.is_some() {
-            // This kind of store (Kvrocks) can be read only in pieces. It never takes part in a
-            // merge, so its keys can be skipped until all sidecars support reading in pieces.
+            // Skip the keys, because this kind of store (Kvrocks) can be read only in pieces. That
+            // is safe: Kvrocks replicas are never merged, so their comparison can wait until all
+            // sidecars support reading in pieces.
             return Ok(vec![KeyVote::Unknown; keys.len()]);
         }
         let script = self.script(&VOTES, keys).await?;

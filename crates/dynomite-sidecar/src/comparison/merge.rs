@@ -1,4 +1,5 @@
-//! Leads a merge: before this node serves, it copies its missing values from the other replicas.
+//! Merges diverged replicas into this node. Before the node serves, it copies its missing values
+//! from the other replicas.
 //!
 //! During a merge no replica accepts writes, and clients are waiting. So a merge checks each key
 //! only once, does not throttle itself, and reads each key in a single step instead of in pieces.
@@ -16,7 +17,8 @@ use super::{Assignment, Comparer};
 const ATTEMPTS: u32 = 3;
 
 impl Comparer {
-    /// Runs the merge, and restarts it after a failed request.
+    /// Copies this node's missing values from the other replicas. Starts again after a failed
+    /// request.
     pub(super) async fn merge(&self, work: &Assignment, merge: Merge) -> Result<(), Broken> {
         // Fail at once if the local store cannot be compared, so that clients do not wait for the
         // other replicas.
@@ -34,7 +36,8 @@ impl Comparer {
         }
     }
 
-    /// Scans the keys of all replicas. This node is the first replica.
+    /// Scans the keys of all replicas, and copies the values that this node is missing. This node
+    /// is the first of `replicas`.
     async fn walk(&self, replicas: &mut Replicas<'_>, merge: Merge) -> Result<(), Broken> {
         let repaired = self
             .state()

@@ -1,4 +1,5 @@
-//! Compares this node's store with the other replicas of its token, and repairs it.
+//! Compares this node's store with the other replicas of its token, and repairs the keys that
+//! differ.
 //!
 //! ```text
 //!  leader                                                another replica
@@ -8,15 +9,18 @@
 //!     └──────── POST /v1/compare: mend? ────────────────▶ checks again, repairs its own store
 //! ```
 //!
-//! Each replica casts a *vote* on each key: a digest of its value, or that the key is absent. One
-//! node leads a *round* of comparison, on an order from the operator.
+//! Each replica casts a *vote* on each key: a digest of its value, or that the key is absent. A
+//! *round* is one comparison of all keys. The operator requests each round, and chooses the node
+//! that leads it.
 //!
-//! A node answers and repairs only while it has the operator's order for that round. It writes only
-//! to its own store, and only after it has checked the keys itself. An attacker who controls one
-//! node can therefore make the other nodes check keys, and nothing more. In leader-based
-//! replication ("one order"), a node writes through the token's leader instead. If the store cannot
-//! rewrite keys, or a key is too large for that, the node is only reported as outvoted, and the
-//! operator then has it copy all data from another replica.
+//! A node answers and repairs only while the operator's request for that round is in force. The
+//! node writes only to its own store, and only after it has checked the keys itself. An attacker
+//! who controls one node can therefore make the other nodes check keys, and nothing more. In
+//! leader-based replication, a node writes through the token's leader instead of to its own store.
+//!
+//! Some stores cannot rewrite single keys, and some keys are too large to be rewritten. The node
+//! then only reports that it is outvoted, and the operator makes the node copy all data from
+//! another replica.
 
 mod key_names;
 mod key_watch;
@@ -60,9 +64,9 @@ pub struct Comparer {
     site: Arc<Site>,
     client: PeerClient,
     state: Mutex<Rounds>,
-    /// The kind of store. Set when the first order for a comparison arrives.
+    /// The kind of store. Set when the operator first requests a comparison.
     kind: OnceLock<StoreKind>,
-    /// The lock lets only one request at a time reach the store.
+    /// The connection to the local store. The lock lets only one request at a time reach the store.
     own: tokio::sync::Mutex<Option<LocalStore>>,
     settle: Duration,
     max_step_delay: Duration,
@@ -74,18 +78,21 @@ struct Rounds {
     merge: Option<CompareRound>,
     left: u64,
     repaired_here: u64,
-    /// Set when the other replicas have outvoted this node's data: the start time of the proof that
-    /// the node had then. A full copy creates a new proof, so the value then stops matching.
+    /// Set when the other replicas have outvoted this node's data, so that the node needs a full
+    /// copy. The value is the start time of the node's proof at that moment. A full copy creates a
+    /// new proof with another start time, and the node then stops counting as outvoted.
     outvoted: Option<Timestamp>,
-    /// The Raft term in which this node began its latest comparison that left no difference.
+    /// The Raft term of the latest comparison that this node led and that left all replicas equal.
+    /// The term is read when the comparison begins.
     equal_in: Option<Term>,
-    /// Why the last repair of this round failed.
+    /// Why the repair of a key last failed in the current comparison. Kept so that the same cause
+    /// is logged only once.
     failure: String,
 }
 
 impl Rounds {
-    /// The latest round of the same kind as `order`. Merges are tracked separately from regular
-    /// comparisons.
+    /// The latest run of the kind that `order` requests. The two kinds are regular comparisons, and
+    /// merges, in which a node copies its missing values before it serves.
     fn round(&mut self, order: &CompareOrder) -> &mut Option<CompareRound> {
         if order.merge.is_some() {
             &mut self.merge
@@ -95,7 +102,8 @@ impl Rounds {
     }
 }
 
-/// The operator's order to compare or merge, together with this node's identity and state.
+/// The operator's request to compare or merge replicas, together with this node's identity and
+/// state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Assignment {
     order: CompareOrder,
@@ -105,21 +113,21 @@ struct Assignment {
     /// Whether the token has a leader and a replicated log, so that repairs must go through the
     /// engine.
     is_ordered: bool,
-    /// Whether this node's token is the ring's first group, which holds databases 1 to 15. Other
-    /// groups may still have keys in those databases from an earlier restore. No client sees those
-    /// keys, and repairing them would overwrite the first group's keys.
+    /// Whether this node's token holds databases 1 to 15. Only the ring's first replica group does.
+    /// Other groups may still have keys in those databases from an earlier restore. No client sees
+    /// those keys, and repairing them would overwrite the first group's keys.
     has_databases: bool,
     proof_since: Option<Timestamp>,
-    /// Whether this node has only a partial copy: see
+    /// Whether this node may be missing keys, because it has only a partial copy of the data. See
     /// [`Proof::is_partial`](dynomite_api::contract::Proof::is_partial).
     is_partial: bool,
     settle: Duration,
 }
 
-/// Why a replica's question was not answered, or a key was not repaired.
+/// Why this node could not answer another replica during a comparison, or could not repair a key.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CompareError {
-    /// A failure of the kind that aborts a whole round.
+    /// A failure that aborts the whole comparison.
     #[error("{}", .0.message)]
     Round(Broken),
     #[error(transparent)]
@@ -230,8 +238,9 @@ impl Comparer {
         (order.pod_uid == self.site.pod_uid).then_some(order)
     }
 
-    /// The comparison or merge that this node takes part in, if any. A comparison needs a node that
-    /// serves, and a merge needs a node without a proof.
+    /// The operator's current request to compare or merge replicas, if this node can take part. For
+    /// a comparison, the node must be serving. A merge copies missing values before a node serves,
+    /// so the node must have no proof.
     fn work(&self, view: &SidecarView) -> Option<Assignment> {
         let desired = view.desired.as_deref()?;
         let order = self.order(Some(desired))?;
@@ -260,7 +269,8 @@ impl Comparer {
         })
     }
 
-    /// Leads the rounds that the desired document assigns to this node, until the driver exits.
+    /// Runs each comparison or merge that the operator tells this node to lead. Returns when the
+    /// sidecar's main loop exits.
     pub(crate) async fn attend(self: Arc<Self>, mut view: watch::Receiver<SidecarView>) {
         loop {
             let work = self.work(&view.borrow_and_update());
@@ -277,14 +287,16 @@ impl Comparer {
                     let term = term_of(&view.borrow().report);
                     let goes_on = |view: &SidecarView| self.work(view).as_ref() == Some(&work);
                     let withdrawn = async {
-                        // An error means that the driver has exited.
+                        // Ignore an error, because it only means that the sidecar's main loop has
+                        // exited.
                         let _ = view.wait_for(|view| !goes_on(view)).await;
                     };
                     self.begins(&work);
                     let ended = tokio::select! {
                         ended = self.lead(&work, term) => ended,
                         () = withdrawn => match work.order.merge {
-                            // The operator repeats the order when it reaches all replicas again.
+                            // Do not record a withdrawn merge as failed, because the operator
+                            // requests it again once all replicas are reachable.
                             Some(_) => continue,
                             None => Err(broken("Withdrawn", "the ring is not settled any more")),
                         },
@@ -337,7 +349,7 @@ impl Comparer {
         }
     }
 
-    /// Answers another replica's question.
+    /// Answers another replica's request during a comparison.
     pub(crate) async fn answer(
         &self,
         view: &watch::Receiver<SidecarView>,
@@ -389,8 +401,9 @@ impl Comparer {
     }
 }
 
-/// The borrowed connection to the local store. It is returned only after a successful reply. After
-/// an error or a cancelled request, the next request opens a new connection.
+/// The connection to the local store, borrowed for one request. The connection is put back only
+/// after a successful reply. After an error or a cancelled request, the next request opens a new
+/// connection.
 struct BorrowedStore<'a> {
     place: tokio::sync::MutexGuard<'a, Option<LocalStore>>,
     own: LocalStore,
@@ -405,8 +418,9 @@ impl BorrowedStore<'_> {
     }
 }
 
-/// Adjusts the store's votes before they are sent. A node with a partial copy abstains on a missing
-/// key, instead of voting that the key is absent.
+/// Adjusts the store's votes (its descriptions of each key's value) before they are sent. A node
+/// that has only a partial copy of the data abstains on a missing key, instead of voting that the
+/// key is absent.
 fn cast(mut votes: Vec<KeyVote>, is_partial: bool) -> Vec<KeyVote> {
     for vote in votes.iter_mut().filter(|it| **it == KeyVote::Absent) {
         *vote = dynomite_lifecycle::vote_without_key(is_partial);
@@ -414,8 +428,8 @@ fn cast(mut votes: Vec<KeyVote>, is_partial: bool) -> Vec<KeyVote> {
     votes
 }
 
-/// Whether this kind of store can repair single keys. Repairs and merges use `DUMP` and `RESTORE`,
-/// so they need the same ability as resharding.
+/// Whether single keys can be copied between stores of this kind. The copy uses `DUMP` and
+/// `RESTORE`, so it needs the same ability as resharding.
 fn rewrites_keys(kind: StoreKind) -> bool {
     kind.has(Ability::Resharding)
 }

@@ -1,6 +1,6 @@
-//! Repairs a key by copying the winning value into the store. In leader-based replication, a
-//! follower's store is read-only. So the leader writes the winning value, and the write replicates
-//! to all followers.
+//! Repairs a key that differs between replicas, by copying the correct value into the store. In
+//! leader-based replication, a follower's store is read-only. So the leader writes the correct
+//! value, and the write replicates to all followers.
 
 use std::slice;
 use std::time::Duration;
@@ -24,16 +24,18 @@ const REPAIR_TRIES: u32 = 3;
 
 const REPAIR_BACKOFF: Duration = Duration::from_secs(1);
 
-/// How many times a difference must be seen again before the node requests a full copy. A
-/// frequently written key, such as a lock, may show the same difference a few times by chance.
+/// How many times a key must be seen to differ again before the node requests a full copy of the
+/// data. A frequently written key, such as a lock, may show the same difference a few times by
+/// chance.
 const CONFIRMATIONS: usize = 32;
 
-/// A value with a greater weight (size) is confirmed only once, because a single read of it already
-/// takes long enough.
+/// If a value's weight (size) exceeds this limit, its difference is confirmed only once. A single
+/// read of such a value already takes long enough.
 const CONFIRMED_WEIGHT_MAX: usize = 64 << 10;
 
 impl Comparer {
-    /// Asks each replica to repair its own store.
+    /// Asks each replica to repair its wrong keys. If the operator has not allowed repairs, only
+    /// counts these keys.
     pub(super) async fn repair(
         &self,
         replicas: &mut Replicas<'_>,
@@ -81,8 +83,9 @@ impl Comparer {
         Ok(())
     }
 
-    /// Decides again which replicas are wrong, taking the leader into account. If the leader has
-    /// the original value, its followers need the repair, even if they are the majority.
+    /// Decides again which replicas have the wrong value, taking the leader into account. If the
+    /// leader wrote its value itself, the followers that differ are wrong, even if they are the
+    /// majority.
     async fn choose_losers(
         replicas: &mut Replicas<'_>,
         difference: &mut Difference,
@@ -106,7 +109,8 @@ impl Comparer {
         })
     }
 
-    /// Logs why a repair failed. Consecutive failures with the same cause are logged only once.
+    /// Logs why a differing key could not be repaired. Consecutive failures with the same cause are
+    /// logged only once.
     pub(super) fn log_failure(&self, why: &CompareError) {
         let why = why.to_string();
         if std::mem::replace(&mut self.state().failure, why.clone()) != why {
@@ -114,7 +118,7 @@ impl Comparer {
         }
     }
 
-    /// Asks one replica to repair these keys in its own store.
+    /// Asks the replica with the index `at` to repair these differing keys in its own store.
     async fn repair_at(
         &self,
         replicas: &mut Replicas<'_>,
@@ -132,7 +136,8 @@ impl Comparer {
         })
     }
 
-    /// Repairs these keys in the local store, unless a replica's value has changed since the vote.
+    /// Overwrites these differing keys in the local store with the correct values. Skips a key if a
+    /// replica's value has changed since the comparison read it.
     pub(super) async fn repair_here(
         &self,
         replicas: &mut Replicas<'_>,
@@ -154,7 +159,8 @@ impl Comparer {
         done
     }
 
-    /// Returns whether the key was repaired. An error means that a needed repair did not happen.
+    /// Repairs one key that differs between the replicas, and returns whether this node wrote the
+    /// key. An error means that the key needs a repair but did not get it.
     async fn repair_key(
         &self,
         replicas: &mut Replicas<'_>,
@@ -214,8 +220,9 @@ impl Comparer {
         Ok(true)
     }
 
-    /// Rechecks the difference. If it persists, marks this node as outvoted, so that the operator
-    /// orders a full copy. An error means that the key still differs.
+    /// Rechecks a key that differs between the replicas. If the difference persists, marks this
+    /// node as outvoted, so that the operator makes it copy all data from another replica. An error
+    /// means that the key still differs.
     async fn ask_for_copy(
         &self,
         replicas: &mut Replicas<'_>,

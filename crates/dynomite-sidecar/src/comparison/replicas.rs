@@ -1,4 +1,4 @@
-//! The requests of a comparison to the token's replicas, including this node.
+//! Sends the requests of a key-by-key comparison to the token's replicas, including this node.
 
 use std::time::Duration;
 
@@ -21,8 +21,8 @@ const PIECE_DELAY_FACTOR: u32 = 3;
 /// The total weight (size) of values that even a slow replica can check in one second.
 const WEIGHT_PER_SECOND: u64 = 128 << 10;
 
-/// The extra time that a repair request gets, because the replica reads the values again before it
-/// repairs them.
+/// The extra timeout for a request to repair keys. The replica needs this time to read the values
+/// again before it repairs them.
 fn work_of(ask: &CompareAsk) -> Duration {
     let CompareAsk::Mend { keys } = ask else {
         return Duration::ZERO;
@@ -42,8 +42,8 @@ pub(super) struct Replicas<'a> {
     is_partial: bool,
     /// Whether databases 1 to 15 are compared too.
     pub(super) all_databases: bool,
-    /// The name of each replica and the link to it, in the order in which the operator lists them.
-    /// The link is `None` for this node.
+    /// The name of each replica and the connection to it, in the order in which the operator lists
+    /// them. The connection is `None` for this node.
     links: Vec<(String, Option<CompareLink>)>,
     /// This node's index in `links`.
     pub(super) own: Option<usize>,
@@ -156,15 +156,16 @@ impl<'a> Replicas<'a> {
         Ok(votes)
     }
 
-    /// The votes of all replicas, for each of these keys.
+    /// For each of these keys, the vote of every replica. A vote is the digest of the replica's
+    /// value, or says that the key is absent.
     pub(super) async fn votes(&mut self, keys: &[Key]) -> Result<Vec<Vec<KeyVote>>, Broken> {
         let mut votes = vec![Vec::with_capacity(self.count()); keys.len()];
         for at in 0..self.count() {
             let of_replica = self.votes_of(at, keys).await?;
             for (of_key, vote) in votes.iter_mut().zip(of_replica) {
-                // A store that evicts keys normally abstains on a missing key. With a leader, only
-                // the leader evicts and the followers repeat its evictions, so the key counts as
-                // absent.
+                // With a leader, count an abstention as "absent". A store that evicts keys abstains
+                // on a missing key, because it may have evicted the key. But here only the leader
+                // evicts, and the followers repeat its evictions.
                 let counts = self.are_ordered && self.in_pieces && vote == KeyVote::Abstains;
                 of_key.push(if counts { KeyVote::Absent } else { vote });
             }
@@ -173,7 +174,7 @@ impl<'a> Replicas<'a> {
     }
 
     /// Asks each replica for its role and term, and whether it has written `key` as the leader.
-    /// Sidecars of older releases cannot report this, and get the default.
+    /// Sidecars of older releases cannot report this, so their entries keep the default value.
     pub(super) async fn leadership(&mut self, key: &Key) -> Result<Vec<Leadership>, CompareError> {
         let mut all = vec![Leadership::default(); self.count()];
         if !self.are_ordered {
@@ -191,7 +192,8 @@ impl<'a> Replicas<'a> {
         Ok(all)
     }
 
-    /// A key's value at another replica, if it still matches the vote `is`.
+    /// Fetches a key's `DUMP` from another replica. Fails if the value has changed since that
+    /// replica described it as `is`.
     pub(super) async fn value(
         &mut self,
         at: usize,
@@ -205,7 +207,7 @@ impl<'a> Replicas<'a> {
         self.ask(at, ask).await
     }
 
-    /// Asks another replica to repair its own store.
+    /// Asks another replica to repair these differing keys in its own store.
     pub(super) async fn repair(
         &mut self,
         at: usize,

@@ -1,4 +1,5 @@
-//! Leads a comparison: scans the keys of every replica, and rechecks differences.
+//! Leads a key-by-key comparison of a token's replicas: scans the keys of every replica, and
+//! rechecks the keys that differ.
 
 use std::time::Duration;
 
@@ -15,13 +16,13 @@ const STEP_DELAY_FACTOR: u32 = 9;
 
 pub(super) const MIN_STEP_DELAY: Duration = Duration::from_millis(5);
 
-/// How long the other replicas may take to receive the order for the round.
+/// How long the other replicas may take to receive the operator's request for this comparison.
 const ORDER_ARRIVAL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Interval between checks whether a replica has received the order.
+/// Interval between checks whether a replica has received the operator's request.
 const ORDER_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Keys that are rechecked in one batch.
+/// How many differing keys are rechecked in one batch.
 const SECOND_LOOKS: usize = 64;
 
 /// The longest delay between two steps. A very slow step has spent its time waiting, not working,
@@ -45,7 +46,7 @@ impl Comparer {
                 round.first(key, votes, began.elapsed());
             }
         }
-        // First the local keys, then the keys that only other replicas have.
+        // Scan the local keys first, and then the keys that only other replicas have.
         let own = replicas.own;
         let others = (0..replicas.count()).filter(|at| own != Some(*at));
         let places: Vec<usize> = own.into_iter().chain(others).collect();
@@ -111,7 +112,8 @@ impl Comparer {
         Ok(found.cursor)
     }
 
-    /// The next keys of a replica, without the keys that the scan of the local store has covered.
+    /// Returns the next batch of a replica's keys. For another replica, leaves out the keys that
+    /// the local store has too, because the local scan has covered them.
     pub(super) async fn unseen_keys(
         &self,
         replicas: &mut Replicas<'_>,
@@ -156,9 +158,10 @@ impl Comparer {
     }
 }
 
-/// Waits until every other replica has the order for the round, because the operator sends the
-/// desired documents one at a time. Returns whether all replicas can read large keys in pieces.
-/// Databases 1 to 15 are compared only if every replica supports them.
+/// Waits until every other replica has received the operator's request for this comparison. The
+/// operator sends the request to one node at a time. Returns whether all replicas can read large
+/// keys in pieces. Also includes databases 1 to 15 in the comparison if every replica supports
+/// them.
 pub(super) async fn meet(replicas: &mut Replicas<'_>, work: &Assignment) -> Result<bool, Broken> {
     let (mut read_pieces, mut all_databases) = (true, work.has_databases);
     let deadline = Instant::now() + ORDER_ARRIVAL_TIMEOUT;

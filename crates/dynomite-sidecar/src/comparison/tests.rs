@@ -1,4 +1,5 @@
-//! Replicas with different data: real stores behind real mutual-TLS ports.
+//! Tests that sidecars find and repair the keys that differ between replicas. The tests use real
+//! stores behind real mutual-TLS ports.
 
 mod databases;
 mod kvrocks;
@@ -29,7 +30,7 @@ use crate::snapshot::SnapshotService;
 const TEST_TIMEOUT: Duration = Duration::from_mins(2);
 const SETTLE_DELAY: Duration = Duration::from_millis(400);
 
-/// Settings for encodings that no store uses by default for small values.
+/// Store settings that force small values into other internal encodings than the default ones.
 const OTHER_ENCODINGS: [&str; 8] = [
     "--hash-max-ziplist-entries",
     "1",
@@ -50,7 +51,7 @@ struct Replica<S = Store> {
     _directory: TempDir,
 }
 
-/// The replicas of a token, in the order of precedence of their values.
+/// The replicas of one token. If no value of a key has a majority, an earlier replica's value wins.
 struct TestReplicas<S = Store>(Vec<Replica<S>>);
 
 impl TestReplicas {
@@ -62,7 +63,8 @@ impl TestReplicas {
         Self(stores.into_iter().enumerate().map(replica).collect())
     }
 
-    /// Replicas that all have the same data, in different encodings.
+    /// Starts replicas that all have the same data. The second replica uses other internal
+    /// encodings.
     fn filled(server: &Path, count: usize) -> Self {
         let more = |at: usize| if at == 1 { &OTHER_ENCODINGS[..] } else { &[] };
         let stores: Vec<Store> = (0..count)
@@ -74,7 +76,8 @@ impl TestReplicas {
 }
 
 impl<S> TestReplicas<S> {
-    /// Orders a new comparison on all replicas, led by the first replica.
+    /// Requests a new comparison from all replicas, as the operator does. The first replica leads
+    /// it.
     fn order(&self, round: u64, repair: bool) {
         let order = CompareOrder {
             pod_uid: "uid".to_owned(),
@@ -111,8 +114,8 @@ impl<S> TestReplicas<S> {
     }
 
     async fn compare(&self, round: u64, repair: bool) -> CompareTally {
-        // On a busy machine a slow store or replica ends a round early. Order another round, as the
-        // operator does.
+        // Request the comparison again if it aborts, as the operator does. On a busy machine, a
+        // slow store or replica can abort a comparison.
         let crowded = |broken: &Broken| ["StoreAway", "ReplicaAway"].contains(&&*broken.reason);
         for number in (round..).step_by(1000).take(5) {
             self.order(number, repair);
@@ -238,7 +241,8 @@ fn repeat(store: &Store, key: &str, times: usize, words: &str) {
     let _: redis::Value = store.ask(&[b"EVAL", script.as_bytes(), b"1", key.as_bytes()]);
 }
 
-/// Makes one replica differ: a value of each type, and other kinds of difference.
+/// Changes one replica's data, so that it differs from the others in a value of each type, and in
+/// several other ways.
 fn differ(replicas: &TestReplicas, at: usize) {
     let key = |name: &str| format!("{name}:{at}");
     replicas.at(at, &["SET", &key("raced"), &format!("by {at}")]);
@@ -290,7 +294,8 @@ async fn a_partial_copy_does_not_outvote_a_key_that_it_lacks() {
 async fn a_majority_repairs_the_third_replica_for_all_types_and_encodings() {
     for server in stores::each() {
         let replicas = TestReplicas::filled(&server, 3);
-        // PFCOUNT caches its result in the value.
+        // Run `PFCOUNT` on one replica, which caches the result inside the value. That must not
+        // count as a difference.
         replicas.at(1, &["PFCOUNT", "hll:7"]);
         let found = replicas.compare(20, true).await;
         assert_eq!(found.different, 0, "{server:?}");
@@ -463,7 +468,8 @@ async fn nobody_is_answered_outside_a_comparison() {
             ("other", 7, keys(), false),
             ("cluster", 6, keys(), false),
             ("cluster", 7, many, false),
-            // This round was ordered without repairs, so a repair request is rejected.
+            // The operator has not allowed repairs in this comparison, so a repair request must be
+            // rejected.
             ("cluster", 7, repair(), false),
         ] {
             let view = replica.view.subscribe();
@@ -518,8 +524,8 @@ async fn a_merge_brings_the_leader_what_it_missed_and_changes_no_other_store() {
         for at in [1, 2] {
             databases::ask(&replicas, at, 16, "SET missed 2");
         }
-        // The first store is still configured as a follower, of an engine feed that does not
-        // respond.
+        // Leave the first store a read-only replica, as on a former follower. Its primary is the
+        // engine's replication port, which does not respond here.
         let host = fixture::own_loopback();
         let _feed = std::net::TcpListener::bind((host, PORT_STORE_FEED)).expect("a free address");
         replicas.at(

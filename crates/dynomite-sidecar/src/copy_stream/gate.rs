@@ -1,11 +1,11 @@
-//! The *gate* sits in the replication stream from the donor to the local store. It lets the whole
-//! stream through, or stops it at an exact offset for the *cut*: the cutover from copying to live
-//! writes.
+//! The *gate* controls the replication stream from the donor to the local store. It lets the whole
+//! stream through, or stops it at an exact offset for the cutover (the *cut*). At the cutover, the
+//! node stops copying from its donor and starts to apply live writes.
 //!
 //! Offsets count bytes with Redis, and records with Kvrocks.
 //!
-//! Bytes that have reached the store cannot be taken back. So a limit also applies to later
-//! connections, because the store reconnects automatically if its link breaks during a cut.
+//! A limit on the offset also applies to later connections. The store reconnects automatically if
+//! its link breaks during the cutover, and bytes that have reached the store cannot be taken back.
 
 use std::sync::Arc;
 
@@ -20,8 +20,8 @@ struct Position {
     offset: u64,
 }
 
-/// For a store that copies files (Kvrocks): the stage of its full copy from the current donor. The
-/// stages advance only in order, so a late request of an earlier attempt cannot skip a stage.
+/// The stage of a full copy from the current donor, for a store that copies files (Kvrocks). The
+/// stages advance one at a time, so a late request of an earlier attempt cannot skip a stage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum FileCopy {
     #[default]
@@ -32,7 +32,8 @@ enum FileCopy {
 
 #[derive(Debug, Default)]
 struct GateState {
-    /// The connection that carries the stream, and the position that it has been allowed to reach.
+    /// The number of the connection that carries the replication stream, and how far the stream has
+    /// been passed to the store.
     stream: Option<(u64, Position)>,
     limit: Option<Position>,
     connections: u64,
@@ -79,8 +80,8 @@ pub struct Gate {
 }
 
 impl Gate {
-    /// Serves the store from this simulated primary instead of from a donor; `None` switches back
-    /// to the donor. Closes the current stream.
+    /// Makes the store copy from this simulated primary, which sends a file, instead of from a
+    /// donor. `None` switches back to the donor. Closes the current replication stream.
     pub fn plays(&self, play: Option<Arc<dyn Primary>>) {
         self.play.send_if_modified(|now| {
             let differs = play.is_some() || now.is_some();
@@ -94,7 +95,7 @@ impl Gate {
         self.play.subscribe()
     }
 
-    /// Pauses the stream at its current offset.
+    /// Pauses the replication stream at its current offset.
     pub(crate) fn pause(&self) -> Result<(), GateError> {
         let mut outcome = Err(GateError::NoStream);
         self.state.send_modify(|state| {
@@ -106,7 +107,7 @@ impl Gate {
         outcome
     }
 
-    /// Lets everything through again.
+    /// Ends a pause, so that the whole replication stream reaches the store again.
     pub(crate) fn open(&self) {
         self.state.send_modify(|state| state.limit = None);
     }
@@ -132,8 +133,8 @@ impl Gate {
         }
     }
 
-    /// Forces a store that copies files to restart its full copy, because its donor or its own data
-    /// may change.
+    /// Forces a store that copies files (Kvrocks) to start its full copy again. Call this when the
+    /// donor or the store's own data may change.
     pub(crate) fn forget_copy(&self) {
         self.state
             .send_modify(|state| state.files = FileCopy::Unknown);
@@ -196,7 +197,7 @@ impl GateState {
     }
 }
 
-/// One connection through the gate.
+/// One replication connection of the store. Its data may pass only as far as the [`Gate`] allows.
 #[derive(Debug)]
 pub struct Passage<'a> {
     gate: &'a Gate,
@@ -204,8 +205,8 @@ pub struct Passage<'a> {
 }
 
 impl Passage<'_> {
-    /// Starts a full copy. Fails while the stream is paused, because the copy would go beyond the
-    /// limit.
+    /// Registers the start of a full copy. Fails while the replication stream is paused, because
+    /// the copy would go beyond the offset of the pause.
     pub(crate) fn begins(&self, history: &str, offset: u64) -> Result<(), GateError> {
         let mut outcome = Ok(());
         self.gate.state.send_modify(|state| {
@@ -222,8 +223,9 @@ impl Passage<'_> {
         outcome
     }
 
-    /// Returns whether the store's request must be rejected, because the store has not begun to
-    /// fetch its donor's files yet. Records that a full copy was demanded.
+    /// Returns true if the store has not begun to fetch its donor's files yet. The caller must then
+    /// reject the store's request, which forces a full copy. The gate remembers that it has
+    /// demanded this copy.
     pub(crate) fn demand_files(&self) -> bool {
         self.gate.state.send_if_modified(|state| {
             let lacks = state.files != FileCopy::Begun;
@@ -254,7 +256,8 @@ impl Passage<'_> {
         outcome
     }
 
-    /// Resumes an earlier stream. Fails if it resumes beyond the limit.
+    /// Registers that an earlier replication stream resumes at `offset`. Fails if the stream is
+    /// paused at an earlier offset, or under another replication id.
     pub(crate) fn resumes(&self, history: &str, offset: u64) -> Result<(), GateError> {
         let mut outcome = Ok(());
         self.gate.state.send_modify(|state| {
@@ -284,8 +287,9 @@ impl Passage<'_> {
         });
     }
 
-    /// Claims up to `length` bytes of the stream for the store, and waits until at least one byte
-    /// is allowed. Fails if another connection has taken over the stream.
+    /// Waits until the gate lets at least one more byte through to the store. Returns how many
+    /// bytes may pass, at most `length`. Fails if another connection has taken over the replication
+    /// stream.
     pub(crate) async fn claim(&self, length: usize) -> Result<usize, GateError> {
         let mut seen = self.gate.state.subscribe();
         loop {

@@ -1,5 +1,5 @@
-//! The replication stream through which a store receives a full copy, for any kind of store and any
-//! source of data.
+//! Controls the replication stream through which a store receives a full copy of the data. The code
+//! works for any kind of store, and for any source of the data.
 
 mod gate;
 mod primary;

@@ -1,5 +1,5 @@
-//! A simulated primary, which the tunnel serves in place of a donor. It sends one full copy from
-//! the volume or a bucket.
+//! Defines a simulated primary, from which the store replicates as if it were a donor. The
+//! simulated primary sends one full copy of the data, which it reads from the volume or a bucket.
 
 use std::path::PathBuf;
 use std::pin::Pin;
@@ -12,23 +12,24 @@ use tokio::net::TcpStream;
 
 use super::Gate;
 
-/// Speaks a store's replication protocol, and sends no writes after the copy.
+/// A simulated primary. It speaks the store's replication protocol and sends one full copy, but no
+/// writes afterwards.
 #[async_trait]
 pub trait Primary: Send + Sync + fmt::Debug {
-    /// The replication id of the copy.
+    /// The replication id that this primary announces to the store.
     fn history(&self) -> &str;
 
     /// Serves one connection until the store closes it.
     async fn serve(&self, store: TcpStream, gate: &Gate) -> Result<(), Ended>;
 }
 
-/// An opened source: its length, and a reader at its first byte.
+/// An opened [`Source`]: the length of its data, and a reader at the first byte.
 pub struct Opened {
     pub(crate) length: u64,
     pub(crate) data: Pin<Box<dyn AsyncRead + Send>>,
 }
 
-/// Where the data of a copy comes from.
+/// The data that a simulated primary sends as its full copy, such as a file.
 pub trait Source: fmt::Debug + Send + Sync {
     fn open(&self) -> Pin<Box<dyn Future<Output = io::Result<Opened>> + Send + '_>>;
 }

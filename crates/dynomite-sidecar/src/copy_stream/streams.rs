@@ -38,8 +38,8 @@ where
     Ok(())
 }
 
-/// A stream that passes all bytes read to the callback `show`. The read fails if the callback
-/// rejects the bytes.
+/// A wrapper that passes all bytes read from a stream to the callback `show`. The read fails if the
+/// callback rejects the bytes.
 #[derive(Debug)]
 pub(crate) struct Tapped<S, F> {
     stream: S,
@@ -62,7 +62,7 @@ impl<S: AsyncRead + Unpin, F: FnMut(&[u8]) -> io::Result<()> + Unpin> AsyncRead 
         let before = buffer.filled().len();
         let polled = Pin::new(&mut self.stream).poll_read(context, buffer);
         if let Err(error) = (self.show)(&buffer.filled()[before..]) {
-            // No refused byte may reach the reader.
+            // Remove the rejected bytes from the buffer, so that they never reach the reader.
             buffer.set_filled(before);
             return Poll::Ready(Err(error));
         }

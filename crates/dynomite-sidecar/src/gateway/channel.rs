@@ -1,4 +1,5 @@
-//! Carries the bytes of a channel between this node's engine and another datacenter, compressed.
+//! Relays and compresses the bytes of a *channel*: a replication connection between this node's
+//! engine and a replica in another datacenter.
 
 use std::convert::Infallible;
 use std::io::{self, Write as _};
@@ -12,16 +13,16 @@ use tokio::time::timeout;
 use zstd::stream::raw::{CParameter, DParameter, Decoder, Operation as _};
 use zstd::stream::write::Encoder;
 
-/// A zstd window of 32 KiB. It is small because a node has two channels for each remote replica,
-/// and each channel has its own buffers.
+/// Sets the zstd window to 32 KiB. The window is small because a node has two connections for each
+/// remote replica, and each connection has its own buffers.
 const WINDOW_LOG: u32 = 15;
 const BUFFER: usize = 1 << WINDOW_LOG;
 const LEVEL: i32 = 1;
-/// Timeout for a channel that carries no data. The engines disconnect after half this time, but the
-/// sidecar would not notice that while it is blocked in a write.
+/// Timeout for a replication connection that carries no data. The engines disconnect after half
+/// this time, but the sidecar would not notice that while it is blocked in a write.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Opens this node's end of a channel to `datacenter`.
+/// Connects to the local engine, and announces that this connection replicates with `datacenter`.
 pub(crate) async fn to_engine(feed: SocketAddr, datacenter: &str) -> io::Result<TcpStream> {
     let mut engine = timeout(IDLE_TIMEOUT, TcpStream::connect(feed)).await??;
     engine.set_nodelay(true)?;
@@ -31,7 +32,8 @@ pub(crate) async fn to_engine(feed: SocketAddr, datacenter: &str) -> io::Result<
     Ok(engine)
 }
 
-/// Relays both ways, and returns why the channel has ended.
+/// Relays both ways between the local engine and the remote replica. Returns why the connection has
+/// ended.
 pub(crate) async fn carry(mut engine: TcpStream, remote: impl AsyncRead + AsyncWrite) -> io::Error {
     let (from_engine, to_engine) = engine.split();
     let (from_remote, to_remote) = tokio::io::split(remote);
@@ -74,7 +76,8 @@ async fn expand(
             let step = decoder.run_on_buffers(rest, &mut plain)?;
             rest = &rest[step.bytes_read..];
             timeout(IDLE_TIMEOUT, engine.write_all(&plain[..step.bytes_written])).await??;
-            // If the output buffer was filled, the decoder may have more output.
+            // Stop only if the output buffer is not full, because otherwise the decoder may have
+            // more output.
             if rest.is_empty() && step.bytes_written < plain.len() {
                 break;
             }

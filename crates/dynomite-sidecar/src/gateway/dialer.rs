@@ -1,4 +1,5 @@
-//! Keeps a channel open to each replica of this node's token in every linked datacenter.
+//! Keeps a replication connection (a *channel*) open to each replica of this node's token in every
+//! linked datacenter.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,15 +16,16 @@ use crate::copy_stream::Tapped;
 use crate::driver_channels::SidecarView;
 use crate::peer_client::PeerClient;
 
-/// The minimum interval between the starts of two connection attempts. A channel that was open for
-/// longer is reconnected at once.
+/// The minimum interval between the starts of two connection attempts. A connection that was open
+/// for longer is reopened at once.
 const REDIAL_INTERVAL: Duration = Duration::from_secs(1);
 /// The time between two checks that a linked ring still accepts new connections.
 const TRUST_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 struct LinkErrors {
-    /// By replica: why the last attempt failed; `None` while bytes arrive.
+    /// For each remote replica, why the last connection attempt failed; `None` while the connection
+    /// works.
     channels: Vec<Option<String>>,
     distrust: Option<String>,
 }
@@ -46,10 +48,11 @@ impl LinkErrors {
 /// The errors of each linked datacenter, by its name.
 type Errors = BTreeMap<String, LinkErrors>;
 
-/// Opens the channels to linked datacenters, and records their errors. Clones share the errors.
+/// Opens the replication connections to linked datacenters, and records their errors. Clones share
+/// the errors.
 #[derive(Clone, Debug)]
 pub(crate) struct Dialer {
-    /// The engine's feed address.
+    /// The address at which the local engine accepts replication connections.
     feed: SocketAddr,
     errors: Arc<Mutex<Errors>>,
 }
@@ -71,7 +74,8 @@ impl Dialer {
             .collect()
     }
 
-    /// Keeps the channels in line with the links in the desired document, until the driver exits.
+    /// Keeps replication connections open to the linked datacenters that the operator has
+    /// configured. Returns when the sidecar's main loop exits.
     pub(crate) async fn attend(self, client: PeerClient, mut view: watch::Receiver<SidecarView>) {
         loop {
             let desired = view.borrow().desired.clone();
@@ -102,9 +106,9 @@ impl Dialer {
         }
     }
 
-    /// Periodically opens a new connection to check the certificates. Open channels keep working
-    /// after either side changes its CA, so only a new connection shows that the link would fail at
-    /// the next reconnect.
+    /// Periodically opens a new connection to a linked datacenter, to check the certificates. Open
+    /// connections keep working after either side changes its CA, so only a new connection shows
+    /// that the next reconnect would fail.
     async fn check_trust(self, client: PeerClient, link: DatacenterLink) {
         loop {
             tokio::time::sleep(TRUST_CHECK_INTERVAL).await;
@@ -130,7 +134,8 @@ impl Dialer {
         }
     }
 
-    /// Opens one channel, and returns why it has failed or ended.
+    /// Opens a replication connection to one remote replica, and relays it to the local engine.
+    /// Returns why the connection has failed or ended.
     async fn carry(&self, client: &PeerClient, datacenter: &str, index: usize) -> String {
         let remote = match client
             .channel(&Donor::in_datacenter(datacenter, index))
@@ -173,8 +178,8 @@ impl Dialer {
     }
 }
 
-/// The links that need channels. There are none while no home datacenter is set, because the engine
-/// would then close each channel at once.
+/// The linked datacenters that need replication connections. Empty while no home datacenter is set,
+/// because the engine would then close each connection at once.
 fn wanted(desired: Option<&NodeDesired>) -> &[DatacenterLink] {
     desired
         .filter(|it| it.log.home.is_some())

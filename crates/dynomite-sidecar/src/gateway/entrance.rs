@@ -19,9 +19,9 @@ use crate::connection_limits::RELAYS;
 use crate::peer_client::connect_to_peer;
 use crate::peer_client::route::{Replica, Route};
 
-/// The byte that marks a relayed connection. Such a connection is never relayed again, because
-/// nodes with different desired documents could pass it back and forth. No TLS record begins with
-/// this byte.
+/// The byte that a node sends first when it relays a connection to another node. No TLS record
+/// begins with this byte. The receiver never relays such a connection again, because two nodes with
+/// different configurations could pass it back and forth.
 const RELAYED: u8 = b'>';
 /// Size limit for the `ClientHello`, in bytes.
 const HELLO_LIMIT: usize = 16 * 1024;
@@ -57,7 +57,8 @@ impl Entrance {
     ) -> anyhow::Result<Option<(TlsStream<TcpStream>, Option<DatacenterLink>)>> {
         let mut first = [0];
         if !matches!(stream.peek(&mut first).await, Ok(1)) {
-            // A connection without data is a load balancer's health check.
+            // Close a connection without data silently, because it is a load balancer's health
+            // check.
             return Ok(None);
         }
         let is_relayed = first == [RELAYED];
@@ -95,9 +96,9 @@ impl Entrance {
         Ok(Some((stream, link)))
     }
 
-    /// Relays the connection in a task of its own, under a separate limit. The port's limit per
-    /// address would not fit, because all relayed callers may have the address of one load
-    /// balancer.
+    /// Relays the connection to `peer` in a new task. Relays have their own connection limit. The
+    /// port's limit per client address would be too low, because all relayed callers may have the
+    /// address of one load balancer.
     fn relay(&self, mut caller: TcpStream, hello: &[u8], peer: &Peer) -> anyhow::Result<()> {
         let slot = self
             .relays
@@ -145,8 +146,8 @@ fn keep_alive(stream: &TcpStream) -> io::Result<()> {
     SockRef::from(stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_DELAY))
 }
 
-/// Copies both ways until either end closes. So a caller that the replica has rejected cannot keep
-/// a relay slot occupied.
+/// Copies both ways until either end closes. Waiting for both ends would let a caller that the
+/// replica has rejected keep its relay slot.
 async fn join(caller: &mut TcpStream, replica: &mut TcpStream) -> io::Result<u64> {
     let ((from_caller, mut to_caller), (from_replica, mut to_replica)) =
         (caller.split(), replica.split());

@@ -1,4 +1,4 @@
-//! The counters of a launcher's container, in cgroup v2 and in cgroup v1.
+//! Reads the memory and CPU counters of this process's container, from cgroup v2 or cgroup v1.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! The sidecar's end of a launcher's socket: connects, reconnects, and forwards events.
+//! Connects the sidecar to a launcher, the supervisor process in the container of the store or the
+//! engine. Reconnects when needed, sends commands, and forwards the launcher's events.
 
 use std::io;
 use std::path::PathBuf;
@@ -15,7 +16,7 @@ use crate::driver_channels::Input;
 /// Interval between attempts to connect.
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How many commands may queue while the launcher is not reading.
+/// How many commands may queue while the launcher (the program's supervisor) is not reading.
 const COMMAND_QUEUE: usize = 16;
 
 #[derive(Clone, Debug)]
@@ -25,8 +26,9 @@ pub struct LauncherClient {
 }
 
 impl LauncherClient {
-    /// Connects in the background and sends the launcher's events to `inputs`. The background task
-    /// exits when the receiver of `inputs` or the last clone of the client is dropped.
+    /// Connects in the background to the launcher that supervises `process`, and sends the
+    /// launcher's events to `inputs`. The background task exits when the receiver of `inputs` or
+    /// the last clone of the client is dropped.
     pub fn spawn(process: ProcessName, socket: PathBuf, inputs: mpsc::Sender<Input>) -> Self {
         let (commands, orders) = mpsc::channel(COMMAND_QUEUE);
         let link = Reconnector { process, inputs };
@@ -34,8 +36,8 @@ impl LauncherClient {
         Self { process, commands }
     }
 
-    /// Starts the program. Without a connected launcher the command is dropped: repeat it after the
-    /// next `LauncherUp`.
+    /// Asks the launcher to start its program. If no launcher is connected, the command is dropped.
+    /// The caller must then repeat the command after the next `LauncherUp` event.
     pub fn start(&self) {
         self.order(Command::Start);
     }
@@ -53,9 +55,10 @@ impl LauncherClient {
 }
 
 enum Disconnect {
-    /// The connection to the launcher was lost. A new launcher may start later.
+    /// The connection to the launcher (the program's supervisor) was lost. A new launcher may start
+    /// later.
     Lost,
-    /// The driver has exited, or the client was dropped.
+    /// The sidecar's main loop has exited, or the client was dropped.
     Done,
 }
 
@@ -121,7 +124,8 @@ impl Reconnector {
         }
     }
 
-    /// Forwards a launcher's message to the driver. Returns `false` if the driver has exited.
+    /// Converts a message from the program's supervisor into events for the sidecar's main loop.
+    /// Returns `false` if the main loop has exited.
     async fn pass_on(&self, message: Message) -> bool {
         let started = |pid: i32, incarnation, starts| ProcessEvent::Started {
             pid: pid.unsigned_abs(),
@@ -161,7 +165,7 @@ impl Reconnector {
         true
     }
 
-    /// Sends one event to the driver. Returns `false` if the driver has exited.
+    /// Sends one event to the sidecar's main loop. Returns `false` if the main loop has exited.
     async fn tell(&self, event: ProcessEvent) -> bool {
         self.inputs
             .send(Input::Process(self.process, event))
@@ -211,7 +215,8 @@ mod tests {
         let socket = dir.path().join("store.sock");
         let (sender, mut inputs) = mpsc::channel(16);
         let client = LauncherClient::spawn(ProcessName::Store, socket.clone(), sender);
-        // No launcher is connected, so this command must not reach the next launcher.
+        // Send a command while no launcher (supervisor) is connected. The command must not reach
+        // the launcher that connects next.
         client.stop(Duration::ZERO);
 
         let listener = UnixListener::bind(&socket).unwrap();
@@ -240,7 +245,7 @@ mod tests {
             .await
             .unwrap();
         assert_eq!(next(&mut inputs).await, ProcessEvent::Terminating);
-        // Invalid input closes the connection.
+        // Send invalid input, which must make the client close the connection.
         launcher.write_all(b"nonsense\n").await.unwrap();
         assert_eq!(next(&mut inputs).await, ProcessEvent::LauncherGone);
     }

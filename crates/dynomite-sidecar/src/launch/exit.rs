@@ -1,5 +1,5 @@
-//! Describes why a program has exited: its status or signal, and the line of its output that shows
-//! the cause. Also forwards all of the program's output to the launcher's output.
+//! Describes why a supervised program has exited: its status or signal, and the line of its output
+//! that shows the cause. Also forwards all of the program's output to the container's log.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -13,18 +13,18 @@ use dynomite_protocol::hidden::{Gist, Hidden};
 use dynomite_protocol::store::log;
 use rustix::process::WaitStatus;
 
-/// How many of the last lines are kept.
+/// How many of the program's last output lines are kept, to explain its exit.
 const LINES: usize = 64;
 
-/// How much of a line is kept, bytes.
+/// How many bytes of each output line are kept.
 const LINE_LENGTH: usize = 300;
 
-/// A longer line is forwarded in pieces of this size, because the launcher's memory counts towards
-/// its program's memory limit.
+/// A longer output line is forwarded in pieces of this many bytes. The buffer must stay small,
+/// because this process shares the container's memory limit with the program.
 const PIECE: u64 = 64 << 10;
 
-/// When replication fails, Kvrocks logs the keys and values of the write batch after one of these
-/// markers.
+/// Markers in a log line after which user data follows. When replication fails, Kvrocks logs the
+/// keys and values of the write batch after one of these markers.
 const BEFORE_DATA: [&str; 3] = [". batches: 0x", ". batch: 0x", "write batch 0x"];
 
 /// How long to wait for the output pipe to close after the program has exited. A child of the
@@ -75,7 +75,8 @@ impl ProgramOutput {
                 Ok(0) | Err(_) => break,
                 Ok(_) => {}
             }
-            // A failed write to the container's log must not stop the program.
+            // Ignore errors, because a failed write to the container's log must not stop the
+            // program.
             let _ = io::stdout().write_all(&line);
             let _ = io::stdout().flush();
             let text = String::from_utf8_lossy(&line[..line.len().min(LINE_LENGTH)]);
@@ -98,8 +99,8 @@ impl ProgramOutput {
         changed.notify_all();
     }
 
-    /// What the output says about the cause of the exit. This text appears in probe responses and
-    /// in the status.
+    /// The cause of the program's exit, according to its last output. This text appears in probe
+    /// responses and in the ring's status.
     pub(super) fn last_words(&self, exit: Exit) -> Option<String> {
         let (tail, changed) = &*self.tail;
         let tail = tail.lock().unwrap_or_else(PoisonError::into_inner);
@@ -123,11 +124,12 @@ fn explanation(lines: &VecDeque<Hidden>, exit: Exit) -> Option<String> {
     if let Some(damage) = find(log::cannot_load) {
         return gist(damage).map(|it| it.to_string());
     }
-    // If a signal has killed the program, its last line says nothing about the cause.
+    // Quote nothing if a signal has killed the program, because its last line is then unrelated to
+    // the cause.
     let Exit::Code(code) = exit else { return None };
     let last = lines.back()?.reveal();
     if code == PANIC {
-        // This line has only the source location, and not the panic message, which may contain
+        // Quote only the line with the source location, because the panic message may contain user
         // data.
         return find(|line| line.contains(" panicked at ")).map(str::to_owned);
     }
@@ -135,8 +137,8 @@ fn explanation(lines: &VecDeque<Hidden>, exit: Exit) -> Option<String> {
         .iter()
         .find_map(|it| log::rejected_setting(it.reveal()));
     match rejected {
-        // Leave out the setting's value: if the name is mistyped, the value may be a password
-        // without being recognised as one.
+        // Leave out the value of the rejected setting. If the setting's name is mistyped, the value
+        // may be a password that nothing recognises as a password.
         Some(name) if log::rejected_setting(last).is_some() => Some(log::rejection(name)),
         Some(name) => Some(format!("{} {last}", log::rejection(name))),
         None if NOT_STARTED.contains(&code)
@@ -189,8 +191,8 @@ impl Exit {
         u8::try_from(code).unwrap_or(u8::MAX)
     }
 
-    /// Describes the exit. For a SIGKILL, adds the known or suspected cause (out of memory), unless
-    /// the launcher itself `has_killed` the program.
+    /// Describes the exit. For a SIGKILL, adds that the known or suspected cause is lack of memory.
+    /// That note is left out if this supervisor process `has_killed` the program itself.
     pub(super) fn words(self, has_killed: bool, lacked_memory: bool) -> String {
         match self {
             Self::Code(code) => format!("exit status {code}"),
@@ -348,8 +350,8 @@ mod tests {
                 let said = last_words_over(&server, directory.path(), &[]);
                 assert!(log::cannot_load(&said), "{server:?}: {said}");
             }
-            // The incremental AOF, with the writes since the last rewrite. Stores before Redis 7
-            // have a single AOF instead, and are skipped.
+            // Damage the incremental AOF, which has the writes since the last rewrite. Skip stores
+            // before Redis 7, which have a single AOF instead.
             let logs = store.directory().join("appendonlydir");
             let log = logs.join("appendonly.aof.1.incr.aof");
             if !log.exists() {
@@ -357,7 +359,8 @@ mod tests {
             }
             let text = fs::read(&log).expect("can be read");
             let mut garbled = text.clone();
-            // The damage must span commands: a store cannot detect damage inside a value.
+            // Overwrite several whole commands, because a store cannot detect damage inside a
+            // value.
             garbled[100..2000].fill(b'x');
             let cut = text[..text.len() - 5].to_vec();
             for damaged in [garbled, cut] {

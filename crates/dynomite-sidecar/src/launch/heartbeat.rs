@@ -1,4 +1,5 @@
-//! Distinguishes a hung sidecar from a slow sidecar. Both miss their heartbeat.
+//! Detects a hung sidecar, for the supervisor process that restarts it. A hung sidecar must be told
+//! from a slow sidecar, although both miss their heartbeat.
 //!
 //! | the unresponsive sidecar | counts as hung |
 //! |---|---|
@@ -25,15 +26,15 @@ pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval between further checks while a heartbeat is overdue.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How many checks an idle sidecar may miss. These checks plus a restart take less time than a
-/// probe's timeout.
+/// How many heartbeat checks a sleeping sidecar may miss before it counts as hung. These checks
+/// plus a restart take less time than a probe's timeout.
 pub(super) const MISSED_CHECKS_THRESHOLD: u32 = 8;
 pub(super) const MAX_MISSED_CHECKS: u32 = 300;
-/// After this many heartbeats, which take a minute, the limit that earlier kills have raised is
-/// reset.
+/// Each kill of a hung sidecar doubles the number of checks that the next sidecar may miss. That
+/// number is reset after this many heartbeats, which take a minute.
 const STEADY_BEATS: u32 = 300;
-/// No step of a sidecar needs this much CPU time, so a sidecar that uses it without a heartbeat is
-/// in an endless loop.
+/// A sidecar that uses this much CPU time without a heartbeat counts as being in an endless loop.
+/// No normal step of a sidecar needs this much.
 const CPU_TIME_THRESHOLD: Duration = Duration::from_secs(3);
 
 /// What the sidecar's process is doing while it misses its heartbeat.
@@ -47,8 +48,8 @@ enum Activity {
 }
 
 impl Activity {
-    /// Looks at all threads, because the main thread may be waiting for a lock that a CPU-starved
-    /// thread holds.
+    /// Reads the activity of a process from `/proc`. Looks at all threads, because the main thread
+    /// may be waiting for a lock that a CPU-starved thread holds.
     fn of(pid: i32) -> Option<Self> {
         let mut activity = Self::Idle;
         for thread in fs::read_dir(format!("/proc/{pid}/task")).ok()?.flatten() {
@@ -59,8 +60,8 @@ impl Activity {
                     return Some(Self::Runnable(all.processor_time()));
                 }
                 Some("D") => activity = Self::AwaitsDisk,
-                // A stop signal applies to all threads, even if one thread is still waiting for the
-                // disk.
+                // Treat a stopped thread as a stopped process, because a stop signal applies to all
+                // threads. Another thread may still be waiting for the disk.
                 Some("T") => return Some(Self::Idle),
                 _ => {}
             }
@@ -77,7 +78,7 @@ struct Silence {
     first_processor_time: Option<Duration>,
 }
 
-/// The heartbeat of one run of the sidecar.
+/// Monitors the heartbeat of one sidecar process.
 pub(super) struct Heartbeat {
     allowed_misses: u32,
     beats: u32,
@@ -93,9 +94,9 @@ impl Heartbeat {
         }
     }
 
-    /// Starts a thread that checks the heartbeat. If the sidecar hangs, the returned receiver gets
-    /// the number of checks that the next sidecar may miss. A sleeping thread is used because it
-    /// wakes half as often as a timer of the async runtime.
+    /// Starts a thread that checks the sidecar's heartbeat. If the sidecar hangs, the returned
+    /// receiver gets the number of checks that the restarted sidecar may miss. A sleeping thread is
+    /// used because it wakes half as often as a timer of the async runtime.
     pub(super) fn watch(
         mut self,
         mut stream: UnixStream,
@@ -111,9 +112,9 @@ impl Heartbeat {
                 } else if self.miss(Activity::of(pid).unwrap_or(Activity::Idle)) {
                     break;
                 }
-                // Send the request after the check, because the request wakes the sidecar, which
-                // would then look runnable. If the socket is full, the sidecar has enough requests
-                // to read.
+                // Request the next heartbeat only after the check. The request wakes the sidecar,
+                // which would then look runnable. Ignore a full socket, because the sidecar then
+                // has enough requests to read.
                 let _ = stream.write(&[0]);
                 std::thread::sleep(if has_beaten {
                     HEARTBEAT_INTERVAL
@@ -121,7 +122,7 @@ impl Heartbeat {
                     RECHECK_INTERVAL
                 });
             }
-            // The receiver is dropped if the sidecar has already exited.
+            // Ignore an error, which only means that the sidecar has already exited.
             let _ = report.send(self.next_allowed_misses());
         })?;
         Ok(hung)
@@ -167,8 +168,8 @@ impl Heartbeat {
 mod tests {
     use super::*;
 
-    /// The number of the check that finds the sidecar hung, if one does within an hour without
-    /// heartbeats.
+    /// Simulates an hour without heartbeats. Returns the number of the first check that finds the
+    /// sidecar hung, if any.
     fn hung_at(heartbeat: &mut Heartbeat, activity: impl Fn(u32) -> Activity) -> Option<u32> {
         (1..36_000).find(|check| heartbeat.miss(activity(*check)))
     }

@@ -1,5 +1,5 @@
-//! The launcher of the store and of the engine. Connects the state machine, [`Machine`], to a
-//! socket, signals and a child process.
+//! Runs the launcher, the process that supervises the store or the engine in its container.
+//! Connects the state machine, [`Machine`], to a control socket, signals and the child process.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -32,7 +32,8 @@ const CONNECTIONS: usize = 8;
 /// How many commands may queue before their sender is blocked.
 const COMMAND_QUEUE: usize = 16;
 
-/// Saved to a file, so that the counts continue after a container restart.
+/// How often the program was started, and how it last exited. Both are saved to a file, so that
+/// they survive a container restart.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Counters {
     starts: u64,
@@ -50,14 +51,16 @@ struct Connection {
 }
 
 impl Connection {
-    /// Returns `false` if the sidecar is not reading. The sidecar then counts as disconnected.
+    /// Sends a message to the sidecar. Returns `false` if the sidecar is not reading. The sidecar
+    /// then counts as disconnected.
     fn send(&self, message: &Message) -> bool {
         let line = encode(message);
         matches!(self.stream.try_write(&line), Ok(sent) if sent == line.len())
     }
 }
 
-/// Which program to launch, and where to create the launcher's socket.
+/// The options of a launcher (a supervisor process): which program to run, and where to create the
+/// control socket.
 #[derive(Clone, Debug)]
 pub(crate) struct Options {
     /// The launcher's name, which is also the file name of its socket.
@@ -66,7 +69,7 @@ pub(crate) struct Options {
     /// The program. It is looked up in `PATH` if it contains no slash.
     pub(crate) program: PathBuf,
     pub(crate) args: Vec<OsString>,
-    /// How long a terminating launcher waits for the sidecar's stop command.
+    /// How long the launcher waits for the sidecar's stop command after SIGTERM.
     pub(crate) grace: Duration,
 }
 
@@ -85,7 +88,7 @@ struct Launcher {
     exit: bool,
 }
 
-/// Runs a launcher until it has received SIGTERM and its program has exited.
+/// Supervises the program until this process has received SIGTERM and the program has exited.
 pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     let mut ends = process::EndSignals::listen()?;
     let mut children = signal(SignalKind::child())?;
@@ -207,8 +210,9 @@ impl Launcher {
                 .output
                 .take()
                 .and_then(|output| output.last_words(exit));
-            // Append nothing after a SIGKILL: the note about memory must stay at the end of the
-            // text, where other code looks for it.
+            // Add the program's last output to the description, except after a requested stop or a
+            // SIGKILL. After a SIGKILL, other code expects the note about memory at the very end of
+            // the text.
             if let Some(words) = words.filter(|_| !self.ordered && exit != Exit::Signal(9)) {
                 how = format!("{how}: {words}");
             }
@@ -280,7 +284,7 @@ impl Launcher {
             starts: status.starts,
             last_exit: status.last_exit,
         };
-        // Only the counters would be lost, so the launcher continues.
+        // Only warn if the save fails, because nothing but these counters would be lost.
         if let Err(error) = fs::write(record_path(&self.options), encode(&record)) {
             tracing::warn!(%error, "the launcher's counts were not saved");
         }
@@ -325,7 +329,8 @@ fn read_record(path: &Path) -> Counters {
         .unwrap_or_default()
 }
 
-/// Binds a temporary name and renames it, to replace an earlier launcher's socket atomically.
+/// Listens on a Unix socket. Binds a temporary name and renames it, to replace the socket of an
+/// earlier run atomically.
 fn listen(options: &Options, extension: &str) -> anyhow::Result<UnixListener> {
     let path = options
         .sockets
@@ -341,7 +346,7 @@ fn listen(options: &Options, extension: &str) -> anyhow::Result<UnixListener> {
     Ok(listener)
 }
 
-/// A name that is unique among this pod's launchers: the start time in nanoseconds.
+/// A name for this process that is unique within the pod: its start time in nanoseconds.
 fn boot_name() -> String {
     let since = SystemTime::now()
         .duration_since(UNIX_EPOCH)

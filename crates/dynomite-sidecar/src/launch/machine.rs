@@ -1,4 +1,5 @@
-//! The launcher's state machine, without processes or sockets.
+//! Decides when a launcher (the supervisor process of a container) starts and stops its program.
+//! This state machine does no IO.
 //!
 //! ```text
 //!               Start                     Stop, or the hold is over
@@ -13,16 +14,17 @@
 //! ```
 //!
 //! SIGTERM to the launcher (`Terminate`) sets *terminating*. The launcher then starts nothing, and
-//! keeps its program running until the sidecar orders the stop. This wait, the *hold*, also ends
-//! when no sidecar has been connected for [`ORPHAN_TIMEOUT`], or when the container's grace period is
-//! over.
+//! keeps its program running until the sidecar sends `Stop`. The diagram calls this wait the
+//! *hold*. The hold also ends when no sidecar has been connected for [`ORPHAN_TIMEOUT`], or when
+//! the container's grace period is over.
 
 use std::time::Duration;
 
 use super::messages::{Command, Message, Running, Status};
 
-/// How long a terminating launcher waits for a sidecar that is not connected. It is longer than a
-/// crashed sidecar needs to restart, and far shorter than a pod's grace period.
+/// After SIGTERM, how long the launcher waits for a disconnected sidecar before it stops the
+/// program itself. It is longer than a crashed sidecar needs to restart, and far shorter than a
+/// pod's grace period.
 pub(super) const ORPHAN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The minimum time between SIGTERM and SIGKILL when the launcher stops a program without a command
@@ -46,7 +48,7 @@ pub(super) enum Event {
     Exited {
         how: String,
     },
-    /// The launcher received SIGTERM.
+    /// The launcher (this supervisor process) has received SIGTERM.
     Terminate,
     Tick,
 }
@@ -55,11 +57,11 @@ pub(super) enum Event {
 pub(super) enum Effect {
     /// Start the program and report [`Event::Spawned`] or [`Event::SpawnFailed`].
     Spawn,
-    /// SIGTERM to the program.
+    /// Send SIGTERM to the program.
     Term {
         pid: i32,
     },
-    /// SIGKILL to the program and all its child processes.
+    /// Send SIGKILL to the program and all its child processes.
     Kill {
         pid: i32,
     },
@@ -80,7 +82,8 @@ enum State {
     },
 }
 
-/// One launcher. Times are durations since an arbitrary epoch.
+/// The state of one launcher, the process that supervises a container's program. Times are
+/// durations since an arbitrary moment.
 #[derive(Clone, Debug)]
 pub(super) struct Machine {
     grace: Duration,
@@ -94,8 +97,9 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    /// A launcher in the holding state. `starts` counts earlier starts in this pod. A terminating
-    /// launcher waits at most `grace` for the stop order.
+    /// Creates a launcher whose program is not running. `starts` counts the program's earlier
+    /// starts in this pod. After SIGTERM, the launcher waits at most `grace` for the sidecar's stop
+    /// command.
     pub(super) fn new(now: Duration, grace: Duration, starts: u64, last_exit: String) -> Self {
         Self {
             grace,
@@ -242,7 +246,8 @@ impl Machine {
         match &mut self.state {
             State::Holding => Vec::new(),
             State::Running(_) => {
-                // A slow store may need the whole grace period to save its data.
+                // Delay SIGKILL at least until the grace period ends, because a slow store may need
+                // all of it to save its data.
                 let grace_ends = self.terminating_since.unwrap_or(now) + self.grace;
                 self.stop(grace_ends.max(now + MIN_KILL_DELAY))
             }
@@ -373,8 +378,8 @@ mod tests {
 
     #[test]
     fn the_hold_ends_by_grace_or_by_absence() {
-        // Each case: the events that arrive with SIGTERM at 10 s, the time of the stop, and the
-        // time of the kill, in seconds.
+        // Each case has the events that arrive together with SIGTERM at 10 s. Then come the times,
+        // in seconds, at which the program must get SIGTERM and SIGKILL.
         let cases: [(&[Event], u64, u64); 3] = [
             (&[], 35, 45),
             (&[Event::Disconnected], 15, 35),

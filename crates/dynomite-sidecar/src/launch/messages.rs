@@ -1,4 +1,5 @@
-//! The lines that a launcher and the sidecar exchange: one JSON object each.
+//! Defines the messages between the sidecar and a launcher, the process that supervises the store
+//! or the engine. Each message is one line of JSON.
 
 use std::time::Duration;
 
@@ -32,7 +33,8 @@ impl Command {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "lowercase")]
 pub(crate) enum Message {
-    /// The first line of every connection, and the answer to [`Command::Status`].
+    /// The program's current state. It is the first message on every connection, and the reply to
+    /// [`Command::Status`].
     Status(Status),
     Started {
         pid: i32,
@@ -43,7 +45,8 @@ pub(crate) enum Message {
     },
     /// The program has exited, or could not be started.
     Exited { how: String },
-    /// The container is terminating. The launcher keeps its program until it gets a stop order.
+    /// The container has received SIGTERM. The program keeps running until the sidecar sends a stop
+    /// command.
     Terminating,
     Refused {
         /// Why the command was refused, and what to do instead.
@@ -53,7 +56,8 @@ pub(crate) enum Message {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Status {
-    /// The program's process id and incarnation, while it is running.
+    /// The program's process id and the id of its run (`incarnation`), while the program is
+    /// running.
     pub(crate) running: Option<Running>,
     /// How many times the program has been started in this pod.
     pub(crate) starts: u64,
@@ -64,7 +68,7 @@ pub(crate) struct Status {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Running {
-    /// The program's process id in the launcher's container.
+    /// The program's process id inside its own container.
     pub(crate) pid: i32,
     pub(crate) incarnation: String,
 }

@@ -1,9 +1,11 @@
-//! The launcher: PID 1 of every container. It starts and stops its program on the sidecar's order.
+//! Implements the *launcher*, the supervisor process that is PID 1 of every container. It starts
+//! and stops its program when the sidecar tells it to.
 //!
-//! `dynomite-sidecar launch NAME -- PROGRAM ARGS...` starts nothing until the sidecar orders it
-//! over `<run>/launch/NAME.sock`. The launcher reports a crash of the program, but does not restart
-//! it. It also reports SIGTERM, and keeps the program running until the sidecar orders the stop, so
-//! that a node leaves its ring cleanly. [`machine`] has the state diagram.
+//! `dynomite-sidecar launch NAME -- PROGRAM ARGS...` starts nothing until the sidecar sends a
+//! command over `<run>/launch/NAME.sock`. The launcher reports a crash of the program, but does not
+//! restart the program. It also reports SIGTERM, and keeps the program running until the sidecar
+//! sends the stop command, so that a node leaves its ring cleanly. [`machine`] has the state
+//! diagram.
 //!
 //! Both sides send lines of JSON ([`messages`]):
 //!
@@ -54,7 +56,8 @@ pub use client::LauncherClient;
 pub(crate) use process::EndSignals;
 pub use shared_volume::prepare;
 
-/// The name of the launcher that runs the sidecar. This launcher needs no program argument.
+/// The name of the launcher (supervisor process) that runs the sidecar itself. This launcher needs
+/// no program argument.
 const SIDECAR: &str = Container::Sidecar.name();
 
 /// The arguments of `dynomite-sidecar launch`.
@@ -67,7 +70,7 @@ pub struct Arguments {
     /// The directory that all containers of the pod share
     #[arg(long, default_value = DIR_RUN)]
     pub(crate) run_dir: PathBuf,
-    /// Seconds to wait after SIGTERM for the sidecar's stop order; keep it below the pod's
+    /// Seconds to wait after SIGTERM for the sidecar's stop command; keep it below the pod's
     /// termination grace period
     #[arg(long, default_value_t = 25)]
     pub(crate) grace: u64,
@@ -84,7 +87,7 @@ pub struct Arguments {
     pub(crate) program: Vec<OsString>,
 }
 
-/// Validates a launcher's name, which becomes a file name.
+/// Validates the `name` argument, which becomes a file name.
 fn name(text: &str) -> anyhow::Result<String> {
     let fits = !text.is_empty()
         && text.len() <= 32
@@ -95,8 +98,9 @@ fn name(text: &str) -> anyhow::Result<String> {
     Ok(text.to_owned())
 }
 
-/// The store's arguments for loading a module. The module's path depends on the vendor, and only
-/// the store's container can see which path exists. If none exists, the store reports the error.
+/// The store's arguments for loading a Redis module. The module's path depends on the store's
+/// vendor, and only the store's container can see which path exists. If no path exists, the store
+/// reports the error.
 fn load_options(module: &ModuleFile) -> Vec<OsString> {
     let paths = module.paths();
     let found = paths.iter().find(|it| Path::new(it).exists());
@@ -107,8 +111,8 @@ fn load_options(module: &ModuleFile) -> Vec<OsString> {
         .collect()
 }
 
-/// Runs the launcher. `plain_port` extracts the address of the plain HTTP port from the arguments
-/// of `run`.
+/// Runs the command `launch`, which supervises one program. `plain_port` extracts the address of
+/// the sidecar's plain HTTP port from the arguments of the command `run`.
 pub async fn main(
     arguments: Arguments,
     plain_port: fn(&[OsString]) -> anyhow::Result<SocketAddr>,

@@ -1,4 +1,4 @@
-//! Starting, signalling and reaping programs, as PID 1 of a container must.
+//! Starts, signals and reaps child processes, as PID 1 of a container must.
 
 use std::ffi::OsString;
 use std::io;
@@ -12,7 +12,7 @@ use tokio::signal::unix::{self, SignalKind};
 
 use super::exit::{Exit, ProgramOutput};
 
-/// Starts a program with the launcher's environment plus `environment`. The program gets its own
+/// Starts a program with this process's environment plus `environment`. The program gets its own
 /// process group, so that [`kill`] also reaches its children.
 pub(super) fn spawn(
     program: &Path,
@@ -33,15 +33,16 @@ pub(super) fn spawn_captured(
     failed_write: PathBuf,
 ) -> io::Result<(i32, ProgramOutput)> {
     let (output, writer) = ProgramOutput::listen(failed_write)?;
-    // The write end is dropped with the command, so the pipe closes when the program exits.
+    // Move the pipe's write end into `command`, which is dropped on return. So the pipe closes when
+    // the program exits.
     let mut command = std::process::Command::new(program);
     command.stdin(Stdio::null());
     command.stdout(writer.try_clone()?).stderr(writer);
     Ok((start(&mut command, &expand(args)?)?, output))
 }
 
-/// Replaces an argument `@FILE` with the lines of that file. A program without a configuration
-/// file thus gets new settings at each start, while its pod stays the same.
+/// Replaces an argument `@FILE` with the lines of that file. So a program that has no configuration
+/// file can get new settings at each start, without a change to its pod.
 fn expand(args: &[OsString]) -> io::Result<Vec<OsString>> {
     let mut expanded = Vec::new();
     for arg in args {
@@ -59,7 +60,7 @@ fn expand(args: &[OsString]) -> io::Result<Vec<OsString>> {
 }
 
 fn start(command: &mut std::process::Command, args: &[OsString]) -> io::Result<i32> {
-    // `reap` collects every child, so the handle can be dropped.
+    // Keep only the process id, because `reap` waits for every child.
     let child = command.args(args).process_group(0).spawn()?;
     i32::try_from(child.id()).map_err(io::Error::other)
 }
@@ -80,8 +81,8 @@ pub(super) fn kill(pid: i32) {
 
 /// Makes this process the parent of orphaned descendants, as PID 1 always is.
 pub(super) fn adopt_orphans() {
-    // Any process id as the argument enables the subreaper flag. On a kernel without subreapers,
-    // orphans go to PID 1.
+    // Pass any process id to enable the subreaper flag. Ignore an error, because on a kernel
+    // without subreapers the orphans go to PID 1.
     let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
 }
 
@@ -100,8 +101,9 @@ pub(super) fn reap(pid: Option<i32>) -> Option<Exit> {
 pub(crate) struct EndSignals([unix::Signal; 2]);
 
 impl EndSignals {
-    /// Call this first. The kernel drops a SIGTERM to a PID 1 without a handler, so a pod that is
-    /// deleted during startup would stay for its whole grace period.
+    /// Installs the signal handlers. Call this first, because the kernel drops a SIGTERM to a PID 1
+    /// without a handler. A pod that is deleted during startup would then stay for its whole grace
+    /// period.
     pub(crate) fn listen() -> io::Result<Self> {
         let terminate = unix::signal(SignalKind::terminate())?;
         Ok(Self([terminate, unix::signal(SignalKind::interrupt())?]))

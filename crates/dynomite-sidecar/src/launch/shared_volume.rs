@@ -9,7 +9,8 @@ use anyhow::Context;
 
 use crate::site::sockets_dir;
 
-/// Creates the directories that the containers share, and copies the launcher binary there.
+/// Creates the directories that the containers share. Also copies this binary to the volume, so
+/// that the other containers can run it as their supervisor process.
 pub fn prepare(run_dir: &Path, binary: &Path) -> anyhow::Result<()> {
     for name in ["bin", "conf"] {
         let path = run_dir.join(name);
@@ -18,8 +19,8 @@ pub fn prepare(run_dir: &Path, binary: &Path) -> anyhow::Result<()> {
     make_private_dir(&run_dir.join("private"))?;
     make_private_dir(&sockets_dir(run_dir))?;
     let target = run_dir.join("bin/dynomite-sidecar");
-    // A restarted container reuses the existing copy, because the volume may not have space for a
-    // second copy.
+    // Reuse the existing copy after a container restart, because the volume may not have space for
+    // a second copy.
     if are_equal(binary, &target).unwrap_or(false) {
         return Ok(());
     }

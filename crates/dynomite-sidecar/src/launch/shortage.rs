@@ -1,7 +1,8 @@
-//! Detects whether a launcher's program is short of CPU time or memory.
+//! Detects whether a container's program is short of CPU time or memory.
 //!
-//! Only the launcher can see its program and its cgroup, so it writes the result to a file for the
-//! sidecar. The CPU wait times come from `/proc`, because cgroup v1 has no pressure statistics.
+//! Only the launcher (the supervisor process in that container) can see the program and its cgroup.
+//! So the launcher writes the result to a file for the sidecar. The CPU wait times come from
+//! `/proc`, because cgroup v1 has no pressure statistics.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -30,7 +31,7 @@ const MAJOR_FAULTS: usize = 9;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Reading {
-    /// How long the serving thread was runnable but waiting for a CPU.
+    /// How long the thread that serves requests was runnable but waiting for a CPU.
     waited: Duration,
     major_faults: u64,
     cgroup: CgroupCounters,
@@ -69,7 +70,7 @@ impl Reading {
     }
 }
 
-/// Measures the program of one launcher.
+/// Measures whether the program in this container is short of CPU time or memory.
 pub(super) struct ShortageMeter {
     file: PathBuf,
     last: Option<(Reading, Instant)>,
@@ -86,15 +87,16 @@ impl ShortageMeter {
         }
     }
 
-    /// The timer for [`Self::publish`]. If the launcher was starved of CPU, the missed ticks are
-    /// not made up.
+    /// The timer for [`Self::publish`]. If this process was starved of CPU, the timer does not make
+    /// up the missed ticks.
     pub(super) fn timer() -> Interval {
         let mut timer = tokio::time::interval(SAMPLE_INTERVAL);
         timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
         timer
     }
 
-    /// Writes to the file which resource, if any, the program was short of since the last call.
+    /// Checks whether the program was short of CPU time or memory since the last call. Writes the
+    /// result to the file that the sidecar reads.
     pub(super) fn publish(&mut self, pid: Option<i32>) {
         let reading = pid.and_then(Reading::of);
         let last = std::mem::replace(&mut self.last, reading.map(|it| (it, Instant::now())));
@@ -124,12 +126,14 @@ fn read(file: &Path) -> Option<Shortage> {
     serde_json::from_slice(&fs::read(file).ok()?).ok()?
 }
 
-/// Passes the launchers' results to the driver, until the driver exits.
+/// Polls the files in which the containers report a shortage of CPU or memory. Forwards each
+/// shortage to the sidecar's main loop, until that loop exits.
 pub async fn attend(sockets: PathBuf, events: mpsc::Sender<Event>) {
     while !events.is_closed() {
         for container in Container::ALL {
             if let Some(shortage) = read(&path(&sockets, container.name())) {
-                // A failed send means that the driver has exited, and the loop then ends.
+                // Ignore a failed send. It means that the main loop has exited, and this loop then
+                // ends too.
                 let _ = events.send(Event::Shortage(container, shortage)).await;
             }
         }

@@ -1,5 +1,6 @@
-//! Lets the other containers see whether a launcher's program is using the CPU. They cannot see the
-//! program's process themselves, so the launcher passes them its `stat` files from `/proc`.
+//! Lets the other containers see whether a container's program is using the CPU. They cannot see
+//! the program's process themselves. So the program's supervisor process (the launcher) passes them
+//! the `stat` files from `/proc`.
 
 use std::fs::{self, File};
 use std::io::{self, IoSlice, IoSliceMut, Read};
@@ -20,8 +21,8 @@ use tokio::net::UnixStream;
 use crate::site::Site;
 
 /// Sends the text of the first `stat` file, and attaches open descriptors of all the files. The
-/// caller keeps the descriptors and rereads them, because it cannot wait for a launcher that is
-/// throttled together with its program.
+/// receiver keeps the descriptors and rereads them. It cannot ask this process each time, because
+/// this process is throttled together with its program.
 pub(crate) fn send(caller: &UnixStream, paths: &[PathBuf]) -> io::Result<()> {
     let stats: Vec<_> = paths.iter().map(File::open).collect::<io::Result<_>>()?;
     let mut text = Vec::new();
@@ -70,12 +71,14 @@ pub(super) fn stat_field(stat: &str, index: usize) -> Option<&str> {
     stat.rsplit(')').next()?.split_ascii_whitespace().nth(index)
 }
 
-/// The sidecar's view of a program in another container.
+/// Lets the sidecar read the CPU usage of a program in another container. The program's supervisor
+/// process (the launcher) sends the `stat` files for that.
 pub(crate) struct StatReader {
     socket: PathBuf,
     /// The connection of the pending request, which the launcher has not answered yet.
     request: Option<UnixStream>,
-    /// The `stat` file of the serving thread, optionally followed by that of the whole process.
+    /// The `stat` file of the thread that serves requests, optionally followed by that of the whole
+    /// process.
     files: Vec<File>,
 }
 

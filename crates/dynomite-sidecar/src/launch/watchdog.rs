@@ -1,6 +1,8 @@
-//! The sidecar's own launcher: restarts `run` when it crashes or hangs.
+//! Implements the sidecar's own launcher (supervisor process). It restarts the sidecar, the command
+//! `run`, when that crashes or hangs.
 //!
-//! `run` sends a heartbeat whenever its launcher asks, and takes over the plain port's listener:
+//! `run` sends a heartbeat whenever its launcher asks, as long as its main loop (the driver) is
+//! alive. `run` also inherits the listener of the plain HTTP port:
 //!
 //! ```text
 //!   launcher (PID 1)                                   run
@@ -38,11 +40,11 @@ use crate::driver_channels::SidecarView;
 use crate::http;
 use crate::site::sockets_dir;
 
-/// A driver that has not updated its view for this long counts as hung.
+/// The sidecar's main loop counts as hung if it has not published the node's state for this long.
 const DRIVER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The initial backoff before a restart. It doubles up to [`MAX_RESTART_BACKOFF`], which is shorter than
-/// the interval between two readiness probes.
+/// The initial backoff before the sidecar is restarted. It doubles up to [`MAX_RESTART_BACKOFF`],
+/// which is shorter than the interval between two readiness probes.
 const MIN_RESTART_BACKOFF: Duration = Duration::from_millis(20);
 const MAX_RESTART_BACKOFF: Duration = Duration::from_secs(1);
 
@@ -134,7 +136,8 @@ fn next_backoff(last: Duration, ran: Duration) -> Duration {
     doubled(last, 1, MAX_RESTART_BACKOFF).max(MIN_RESTART_BACKOFF)
 }
 
-/// Holds the plain port's listener across restarts of the sidecar.
+/// Keeps the listener of the plain HTTP port open across restarts of the sidecar, so that probes
+/// queue instead of failing.
 struct PortHolder {
     listener: std::net::TcpListener,
 }
@@ -145,8 +148,8 @@ impl PortHolder {
         Ok(Self { listener })
     }
 
-    /// Standard input and output for the next sidecar, and the socket on which its heartbeats
-    /// arrive.
+    /// Returns the standard input and output for the next sidecar process, and the socket on which
+    /// its heartbeats arrive.
     fn next(&self) -> io::Result<(OwnedFd, OwnedFd, UnixStream)> {
         let (here, there) = UnixStream::pair()?;
         here.set_nonblocking(true)?;
@@ -154,7 +157,7 @@ impl PortHolder {
     }
 }
 
-/// The listener that the launcher passed as standard input.
+/// In the sidecar, returns the listener that its supervisor process passed as standard input.
 pub(crate) fn listener() -> io::Result<TcpListener> {
     let given = io::stdin().as_fd().try_clone_to_owned()?;
     let listener = std::net::TcpListener::from(given);
@@ -162,17 +165,19 @@ pub(crate) fn listener() -> io::Result<TcpListener> {
     TcpListener::from_std(listener)
 }
 
-/// The heartbeat socket that the launcher passed as standard output. Sends the first heartbeat.
+/// In the sidecar, returns the heartbeat socket that its supervisor process passed as standard
+/// output. Also sends the first heartbeat.
 pub(crate) fn heart() -> io::Result<tokio::net::UnixStream> {
     let given = io::stdout().as_fd().try_clone_to_owned()?;
     let stream = UnixStream::from(given);
-    // After this first heartbeat, the launcher expects heartbeats regularly.
+    // Send a first heartbeat, which tells the supervisor to expect regular heartbeats from now on.
     (&stream).write_all(&[0])?;
     stream.set_nonblocking(true)?;
     tokio::net::UnixStream::from_std(stream)
 }
 
-/// Answers the launcher's heartbeat requests for as long as the driver keeps updating its view.
+/// Answers the supervisor's heartbeat requests, for as long as the sidecar's main loop keeps
+/// publishing the node's state.
 pub(crate) async fn beat(mut heart: tokio::net::UnixStream, view: watch::Receiver<SidecarView>) {
     let mut shown = (view.borrow().report.at, Instant::now());
     let mut requests = [0; MAX_MISSED_CHECKS as usize];
@@ -182,7 +187,7 @@ pub(crate) async fn beat(mut heart: tokio::net::UnixStream, view: watch::Receive
             shown = (at, Instant::now());
         }
         if view.has_changed().is_ok() && shown.1.elapsed() < DRIVER_TIMEOUT {
-            // If the socket is full, the launcher has enough heartbeats to read.
+            // Ignore a full socket, because the supervisor then has enough heartbeats to read.
             let _ = heart.try_write(&[0]);
         }
     }

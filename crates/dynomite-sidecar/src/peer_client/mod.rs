@@ -1,4 +1,4 @@
-//! The client of other nodes' sidecars, over mutual TLS.
+//! Sends requests to other nodes' sidecars, over mutual TLS.
 
 mod remote;
 pub(crate) mod route;
@@ -35,12 +35,12 @@ use crate::certificates::Certificates;
 use crate::driver_channels::ReplicationAsk;
 use crate::http::BoxError;
 
-/// The name of the node that requests a copy.
+/// The header with the name of the node that requests a copy of the data.
 pub(crate) const HEADER_NODE: &str = "dynomite-node";
 pub(crate) const HEADER_TOKEN: &str = "dynomite-token";
 pub(crate) const HEADER_CLUSTER: &str = "dynomite-cluster-uid";
-/// The donor's node name. In a request it is the donor that the caller wants, and in a response the
-/// node that has answered.
+/// The header with the donor's node name. In a request it is the donor that the caller wants, and
+/// in a response the node that has answered.
 pub(crate) const HEADER_DONOR: &str = "dynomite-donor";
 
 /// Timeout for opening a replication stream, from the first packet to the donor's answer.
@@ -48,21 +48,23 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(15);
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Timeout for reading the donor's cutover point. It is short, because writes are held meanwhile.
+/// Timeout for asking the donor for a cutover point, the offset at which this node stops copying.
+/// It is short, because this node holds back live writes meanwhile.
 const CUT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Timeout for reading the cutover point of a donor in another datacenter. It can be longer,
 /// because no client waits for this node meanwhile.
 const REMOTE_CUT_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// Timeout for a report. It is shorter than a peer's wait for a copy, and long enough to try a
-/// second address.
+/// Timeout for reading another node's status report. It is shorter than the time that a peer waits
+/// for its copy to begin, and long enough to try a second address.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Timeout for one request of a comparison to another replica.
+/// Timeout for one request to another replica during a key-by-key comparison.
 const COMPARE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Size limit in bytes for a cutover point or a ring map: enough for a few thousand coordinators.
+/// Size limit in bytes for a JSON response, such as a cutover point or a list of nodes. It is
+/// enough for the entries of a few thousand nodes.
 const CUT_LIMIT: usize = 4 * 1024 * 1024;
 
 /// Size limit in bytes for the body of an error response.
@@ -116,7 +118,8 @@ pub(crate) enum PeerError {
 #[derive(Clone, Debug)]
 pub struct PeerClient {
     credentials: Certificates,
-    /// The desired document, whose links give the addresses and CAs of other datacenters.
+    /// The node's configuration from the operator. Its links give the addresses and CAs of other
+    /// datacenters.
     desired: Option<Arc<NodeDesired>>,
 }
 
@@ -146,8 +149,9 @@ impl PeerClient {
         within(OPEN_TIMEOUT, &donor.name, self.open(donor, ask)).await
     }
 
-    /// Reads a cutover point from the donor: its store's replication offset, and the writes that
-    /// this offset includes. `ask` is this node's identity.
+    /// Asks the donor for a cutover point, at which this node can switch from copying to live
+    /// writes. The point is the replication offset of the donor's store, and the writes that this
+    /// offset includes. `ask` is this node's identity.
     pub(crate) async fn cut(
         &self,
         donor: &Donor,
@@ -182,18 +186,19 @@ impl PeerClient {
         within(REPORT_TIMEOUT, &node.name, self.get(&endpoint, PATH_REPORT)).await
     }
 
-    /// Reads the report of a peer. `port` is the port of the peer's sidecar.
+    /// Reads the status report of a peer. `port` is the port of the peer's sidecar.
     pub(crate) async fn report_of(&self, peer: &Peer, port: u16) -> Result<NodeReport, PeerError> {
         self.get(&Endpoint::of_peer(peer, port), PATH_REPORT).await
     }
 
-    /// Reads the numbered writes that the engine of `node` has received; `None` if it does not
-    /// number writes.
+    /// Reads the sequence numbers of the writes that the engine of `node` has received; `None` if
+    /// that engine does not number writes.
     pub(crate) async fn received(&self, node: &Donor) -> Result<Option<Received>, PeerError> {
         self.get(&Endpoint::of(node), PATH_RECEIVED).await
     }
 
-    /// Reads the addresses in the ring map of a peer's engine. `port` is the port of its sidecar.
+    /// Reads the addresses of all nodes that a peer's engine knows. `port` is the port of the
+    /// peer's sidecar.
     pub(crate) async fn ring(&self, peer: &Peer, port: u16) -> Result<RingView, PeerError> {
         self.get(&Endpoint::of_peer(peer, port), PATH_RING).await
     }
@@ -229,8 +234,8 @@ impl PeerClient {
             return Err(refusal(response).await);
         }
         let named = response.headers().get(HEADER_DONOR);
-        // The name of a donor in another datacenter is only a label, not its node name, so it
-        // cannot be checked.
+        // Check the donor's name only within this datacenter. For a donor in another datacenter,
+        // `donor.name` is only a label, not the node's real name.
         if donor.remote.is_none()
             && named.is_none_or(|name| name.as_bytes() != donor.name.as_bytes())
         {
@@ -243,8 +248,8 @@ impl PeerClient {
         Ok(TokioIo::new(upgraded))
     }
 
-    /// A link to another replica for a comparison. `ask` is this node's identity. The first request
-    /// opens the connection.
+    /// Creates a connection to another replica, for comparing keys. `ask` is this node's identity.
+    /// The connection opens with the first request.
     pub(crate) fn link(&self, to: Donor, ask: ReplicationAsk) -> CompareLink {
         CompareLink {
             client: self.clone(),
@@ -264,7 +269,8 @@ impl PeerClient {
         let configs = self.credentials.configs().ok_or(PeerError::NoCertificate)?;
         let name = ServerName::try_from(endpoint.host.to_owned())?;
         let stream = connect(endpoint).await?;
-        // Replication acknowledgements are small, and the donor waits for them.
+        // Disable Nagle's algorithm, because replication acknowledgements are small and the donor
+        // waits for them.
         let _ = stream.set_nodelay(true);
         let stream = TlsConnector::from(configs.client)
             .connect(name, stream)
@@ -302,7 +308,8 @@ impl CompareLink {
     ) -> Result<Bytes, PeerError> {
         let asked = within(COMPARE_TIMEOUT + work, "it", self.answer(question)).await;
         if asked.is_err() {
-            // A late response must not be taken for the response to the next request.
+            // Drop the connection, so that a late response is not taken for the response to the
+            // next request.
             self.sender = None;
         }
         asked
@@ -370,8 +377,8 @@ async fn within<T>(
     })?
 }
 
-/// Tries the address that the operator last saw, then the host name. The DNS lookup finds a node
-/// whose address has changed while the operator is down.
+/// Connects to the address that the operator last saw, or else to the host name. The DNS lookup
+/// finds a node whose address has changed while the operator is down.
 async fn connect(to: &Endpoint<'_>) -> Result<TcpStream, PeerError> {
     let known = to.address.map(str::parse::<IpAddr>);
     if let Some(Ok(address)) = known

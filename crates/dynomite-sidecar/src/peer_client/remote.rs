@@ -1,4 +1,5 @@
-//! Reaches a replica in another datacenter through that ring's gateway.
+//! Connects to a replica in another datacenter. The connection goes through that ring's gateway, a
+//! Service that routes to any of its pods.
 
 use std::io;
 use std::net::SocketAddr;
@@ -26,9 +27,9 @@ use crate::peer_client::route::Route;
 /// Connection attempts per request. The gateway may route to a pod that is down, and the next
 /// attempt usually reaches another pod.
 const ATTEMPTS: usize = 3;
-/// Timeout for the two round trips of one attempt.
+/// Timeout for one connection attempt, which takes two round trips (TCP and TLS).
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1500);
-/// Timeout for opening a channel, with all attempts.
+/// Timeout for opening a replication connection to another datacenter, including all attempts.
 const CHANNEL_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// A counter for round-robin over the addresses of a gateway.
@@ -59,7 +60,8 @@ pub(crate) enum LinkError {
 }
 
 impl PeerClient {
-    /// A client that can also reach the linked datacenters of this desired document.
+    /// Returns a client that can also reach the linked datacenters listed in `desired`, the node's
+    /// configuration.
     pub(crate) fn with_links(&self, desired: Option<Arc<NodeDesired>>) -> Self {
         Self {
             credentials: self.credentials.clone(),
@@ -75,8 +77,8 @@ impl PeerClient {
                 .header(UPGRADE, UPGRADE_CHANNEL)
                 .body(Empty::new())?;
             let mut sender = self.reach(&Endpoint::of(replica)).await?;
-            // In TLS 1.3, a client learns only at its first request that its certificate was
-            // rejected.
+            // Treat a failure of this first request as a rejected certificate. In TLS 1.3, a client
+            // learns only at its first request that the server has rejected it.
             let response = sender
                 .send_request(request)
                 .await
@@ -89,7 +91,8 @@ impl PeerClient {
         within(CHANNEL_TIMEOUT, "its gateway", opened).await
     }
 
-    /// Why a new connection to a linked ring fails, if the cause is a certificate.
+    /// Opens a new connection to a linked ring as a test. Returns the error only if a certificate
+    /// is the cause.
     pub(crate) async fn distrust(&self, link: &DatacenterLink) -> Option<LinkError> {
         for index in 0..link.replicas {
             match self
@@ -99,7 +102,7 @@ impl PeerClient {
                 Ok(_) => break,
                 Err(PeerError::Link(error @ LinkError::Untrusted(_))) => return Some(error),
                 Err(PeerError::Http(_)) => return Some(LinkError::Distrusted),
-                // This replica is down, and the next one may answer.
+                // Try the next replica, because this one is down.
                 Err(_) => {}
             }
         }
@@ -146,8 +149,8 @@ impl PeerClient {
     }
 }
 
-/// Resolves the gateway's addresses. In a pod, drops addresses that would lead back to the pod or
-/// to its machine.
+/// Resolves the addresses of the other datacenter's gateway. When running in a pod, drops addresses
+/// that would lead back to this pod or its Kubernetes node.
 async fn resolve(
     link: &DatacenterLink,
     desired: &NodeDesired,
@@ -157,8 +160,8 @@ async fn resolve(
         host: link.host.clone(),
         source,
     })?;
-    // Outside Kubernetes local addresses are allowed: the user writes the desired document, and
-    // several rings may share a machine.
+    // Allow local addresses outside Kubernetes, because there the user writes the configuration,
+    // and several rings may share a machine.
     let is_pod = !desired.node.pod_uid.is_empty();
     Ok(found
         .filter(|at| !(is_pod && is_unreachable(&at.ip())))

@@ -1,6 +1,6 @@
-//! Which replica a node of another datacenter wants to reach. The route is sent as the application
-//! protocol (ALPN) of the TLS handshake. The server name (SNI) cannot carry it, because that name
-//! must match the nodes' certificate.
+//! Defines the *route*, with which a caller from another datacenter says which replica it wants to
+//! reach. The route is sent as the application protocol (ALPN) of the TLS handshake. The server
+//! name (SNI) cannot carry the route, because that name must match the nodes' certificate.
 
 use std::fmt;
 
@@ -11,7 +11,8 @@ const PREFIX: &str = "dynomite-link/";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Route {
-    /// The caller's datacenter, which selects the CA that must have signed its certificate.
+    /// The caller's datacenter. The receiver uses it to choose the CA that must have signed the
+    /// caller's certificate.
     pub(crate) from: String,
     pub(crate) token: Token,
     /// The index of the replica's rack among the token's racks, in alphabetical order.

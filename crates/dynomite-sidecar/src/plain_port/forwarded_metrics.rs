@@ -11,10 +11,12 @@ use std::time::Duration;
 use crate::engine_rest;
 use crate::store::Store;
 
-/// Timeout for engine and store; shorter than a scraper's timeout.
+/// Timeout for reading the metrics of the engine and of the store. It is shorter than a scraper's
+/// timeout.
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The prefix of our engine's metrics. Other lines are dropped: another engine may answer anything.
+/// The prefix of our engine's metrics. Lines without it are dropped, because another engine, such
+/// as Netflix's, may answer `/metrics` with anything.
 const ENGINE: &str = "dynomite_engine_";
 
 /// Appends the metrics of engine and store to a page.
@@ -35,8 +37,8 @@ fn name(line: &str) -> &str {
     rest.split([' ', '{']).next().unwrap_or_default()
 }
 
-/// Appends the engine's metrics, except those that the sidecar exports itself. A duplicate metric
-/// makes the whole page invalid.
+/// Appends the engine's metrics. Leaves out those that the sidecar exports itself, because a
+/// duplicate metric makes the whole page invalid.
 fn pass_on(page: &mut String, theirs: &str) {
     let on_page: BTreeSet<String> = page.lines().map(|line| name(line).to_owned()).collect();
     for line in theirs.lines() {

@@ -1,4 +1,5 @@
-//! The read-only part of Dynomite-manager's REST API, for scripts and Dyno clients.
+//! Serves the read-only part of the REST API of Dynomite-manager, which is Netflix's sidecar.
+//! Existing scripts and Netflix's client library Dyno use this API.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -19,7 +20,7 @@ use super::PlainRoute;
 use crate::driver_channels::SidecarView;
 use crate::http::{self, Answer, failure};
 
-/// A read-only path of the manager's API.
+/// A read-only path of Dynomite-manager's API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Admin {
     Seeds,
@@ -31,7 +32,7 @@ pub(super) enum Admin {
     Info,
 }
 
-/// The manager's mutating paths, in lower case. This port refuses them.
+/// The paths of Dynomite-manager's API that change state, in lower case. This port refuses them.
 pub(super) const MUTATING: [&str; 9] = [
     "start",
     "stop",
@@ -44,7 +45,7 @@ pub(super) const MUTATING: [&str; 9] = [
     "drain",
 ];
 
-/// The manager's read-only paths, in lower case.
+/// The read-only paths of the API of Netflix's sidecar (Dynomite-manager), in lower case.
 pub(super) const PATHS: [(&str, Admin); 7] = [
     ("get_seeds", Admin::Seeds),
     ("cluster_describe", Admin::ClusterDescribe),
@@ -55,7 +56,7 @@ pub(super) const PATHS: [(&str, Admin); 7] = [
     ("info", Admin::Info),
 ];
 
-/// The path prefixes of the manager's REST API, in lower case.
+/// The path prefixes of that REST API, in lower case.
 const ADMIN_PREFIXES: [&str; 2] = ["/rest/v1/admin/", "/v1/admin/"];
 
 pub(super) struct RingFacts<'a> {
@@ -67,13 +68,14 @@ pub(super) struct RingFacts<'a> {
     pub(super) address: Option<IpAddr>,
     /// The client port, which is the same on every node.
     pub(super) client_port: u16,
-    /// The address at which the engine offers its *feed*: the stream of writes that a follower's
-    /// store replicates.
+    /// The address at which the engine offers its *feed*. The feed is the stream of writes that a
+    /// follower's store reads as a Redis replica.
     pub(super) feed: SocketAddr,
 }
 
 impl RingFacts<'_> {
-    /// The token at which a node's range ends; `None` while its group has no range.
+    /// The token at which the hash range of a replica group ends; `None` while the group has no
+    /// range, as during a rescale.
     fn range_end(&self, datacenter: &str, group: Token) -> Option<Token> {
         match &self.report.rescale {
             Some(rescale) if datacenter == self.desired.node.datacenter => {
@@ -84,7 +86,8 @@ impl RingFacts<'_> {
     }
 }
 
-/// One node in `cluster_describe`. Every field is a string, as in Dynomite-manager's output.
+/// One node in the response to `cluster_describe`. Every field is a string, as in the output of
+/// Netflix's sidecar (Dynomite-manager).
 #[derive(Serialize)]
 struct Described {
     token: String,
@@ -125,7 +128,7 @@ impl Admin {
     }
 }
 
-/// Refuses a mutating path, and says where and how to call it.
+/// Refuses a path that changes state, and tells the caller to use the mutual-TLS port instead.
 pub(super) fn refuse_mutating(view: &SidecarView) -> Answer {
     let desired = view.desired.as_deref();
     let (host, cluster) = desired.map_or(("the pod", "CLUSTER"), |desired| {
@@ -145,21 +148,22 @@ fn hashtag<'a>(ring: &'a RingFacts<'_>) -> Option<&'a str> {
     tag.map(String::as_str)
 }
 
-/// The seed list, as one line without a trailing newline, because Netflix's engine parses the whole
-/// body.
+/// The response with the engine's list of peers (the seeds). The list is one line without a
+/// trailing newline, because Netflix's engine parses the whole body.
 fn seeds(ring: &RingFacts<'_>) -> Answer {
     let seeds: Vec<String> = ring.seeds.iter().map(ToString::to_string).collect();
     let mut answer = http::text(StatusCode::OK, "text/plain; charset=utf-8", seeds.join("|"));
-    // The quorum racks are sent in the same response as the peers, so that the engine's two lists
-    // always match.
+    // Send the racks that count towards a quorum in the same response as the peers, so that the
+    // engine's two lists always match.
     let racks = &ring.desired.quorum_racks;
     if let Ok(racks) = HeaderValue::from_str(&racks.join("|"))
         && !racks.is_empty()
     {
         answer.headers_mut().insert(QUORUM_RACKS_HEADER, racks);
     }
-    // The feed address is sent even if leader-based replication is not desired: the engine needs it
-    // until it has left that mode.
+    // Always send the address at which a follower's store gets its writes (the feed). Even after
+    // leader-based replication is switched off, the engine needs the address until it has left that
+    // mode.
     let is_draining = ring.report.phase == NodePhase::Draining;
     let order = (ring.desired.desired_order_at(is_draining)).map(|it| it.to_string());
     let rescale = ring.report.rescale.as_ref().map(|it| json!(it).to_string());
@@ -201,13 +205,14 @@ fn cluster_describe(ring: &RingFacts<'_>) -> Vec<Described> {
             token: token.to_string(),
             hostname,
             port: ring.client_port.to_string(),
-            // There is only one client port, so a client that prefers the secure port gets it too.
+            // Report the only client port as the secure port too, for clients that prefer a secure
+            // port.
             secure_port: ring.client_port.to_string(),
             secure_storage_port: ring.client_port.to_string(),
             peer_port: seed.port.to_string(),
             rack: seed.rack.clone(),
             ip: seed.host.clone(),
-            // Report the rack as the zone, as Dynomite-manager did.
+            // Report the rack as the zone, as Netflix's sidecar (Dynomite-manager) did.
             zone: seed.rack.clone(),
             dc: seed.datacenter.clone(),
             hashtag: hashtag(ring).map(str::to_owned),
@@ -252,14 +257,15 @@ fn last_run(run: Option<LastRun>) -> Value {
     }
 }
 
-/// The capitalised name of the store's kind, because scripts for Dynomite-manager compare it with
-/// `Redis`.
+/// The name of the store's kind, capitalised because scripts for Netflix's sidecar
+/// (Dynomite-manager) compare it with `Redis`.
 fn storage_engine(kind: StoreKind) -> String {
     let (first, rest) = kind.name().split_at(1);
     first.to_ascii_uppercase() + rest
 }
 
-/// The warm-up's status in Dynomite-manager's terms, and the time at which that status began.
+/// The warm-up's status in the words of Netflix's sidecar (Dynomite-manager), and the time at which
+/// that status began.
 fn warm_up(report: &NodeReport) -> (&'static str, Timestamp) {
     if let Some(progress) = &report.warm_up {
         ("pending", progress.started_at)
@@ -272,7 +278,8 @@ fn warm_up(report: &NodeReport) -> (&'static str, Timestamp) {
     }
 }
 
-/// Like the manager, this accepts a path in any letter case, with or without `/REST`.
+/// Finds the route for a path of the admin API. Like Netflix's sidecar (Dynomite-manager), accepts
+/// a path in any letter case, with or without `/REST`.
 pub(super) fn route(path: &str) -> Option<PlainRoute> {
     let path = path.to_ascii_lowercase();
     let name = ADMIN_PREFIXES

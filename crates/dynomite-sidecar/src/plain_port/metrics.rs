@@ -1,4 +1,4 @@
-//! The node's Prometheus metrics.
+//! Renders the node's Prometheus metrics.
 
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -124,8 +124,8 @@ impl Page {
             (labels, u64::from(finding.remedies))
         });
         self.family("node_finding_remedies", help, findings);
-        // If the operator has never called, count from the sidecar's start: after a power cut, the
-        // operator may stay down although all nodes have restarted.
+        // If the operator has never called, count from the sidecar's start. Otherwise nothing would
+        // show an operator that stays down after a power cut has restarted all nodes.
         let heard = view.operator_heard_at.unwrap_or(view.started_at);
         let silence = now.saturating_duration_since(heard).as_secs();
         self.seconds(
@@ -265,7 +265,7 @@ mod tests {
         lines.map(str::to_owned).collect()
     }
 
-    /// A node that has a sample of every metric.
+    /// A node state in which every metric has a value.
     fn full_view(now: Instant) -> SidecarView {
         let mut view = fixture::view();
         let desired = std::sync::Arc::make_mut(view.desired.as_mut().unwrap());

@@ -1,7 +1,10 @@
-//! The plain port: probes, metrics, seeds, and the read-only part of Dynomite-manager's REST API.
+//! Serves the sidecar's plain HTTP port. It has the probes, the metrics, and the engine's list of
+//! peers (the seeds). It also has the read-only part of the REST API of Netflix's sidecar,
+//! Dynomite-manager.
 //!
-//! This port has no TLS, and its bearer tokens are optional. So it is read-only: it allows only GET
-//! and refuses the manager's mutating paths. It answers `get_seeds` only to the pod's containers.
+//! This port has no TLS, and its bearer tokens are optional. So it is read-only: it allows only
+//! GET, and refuses the paths that change state. It answers `get_seeds` only to the pod's
+//! containers.
 
 mod forwarded_metrics;
 mod manager_api;
@@ -36,10 +39,11 @@ use crate::tunnel::Traffic;
 use resolver::Resolver;
 
 /// How long a restarted sidecar delays a "not ready" answer, because the node may have been ready
-/// all along. This plus the time to detect a hung sidecar is less than the probe's timeout.
+/// all along. This delay and the time to detect a hung sidecar together stay below the probe's
+/// timeout.
 const TAKEOVER_GRACE_PERIOD: Duration = Duration::from_millis(900);
-/// The additional delay of a "not ready" answer if the node has a proof, and the restarted sidecar
-/// is slow to confirm that the node serves.
+/// How much longer a restarted sidecar may delay a "not ready" answer if the node has a proof. This
+/// covers a sidecar that is slow to confirm that the node still serves.
 const SLOW_TAKEOVER_GRACE_PERIOD: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +53,7 @@ enum PlainRoute {
     Live,
     Metrics,
     Admin(Admin),
-    /// A path of Dynomite-manager's API that changes state.
+    /// A path of the admin REST API that changes state, such as `stop`.
     Mutating,
 }
 
@@ -65,7 +69,7 @@ impl PlainRoute {
     }
 }
 
-/// Serves the plain port; clones serve the same node.
+/// The server of the sidecar's plain HTTP port. All clones serve the same node.
 #[derive(Clone, Debug)]
 pub(crate) struct PlainServer {
     site: Arc<Site>,
@@ -172,7 +176,8 @@ impl PlainServer {
         admin.answer(&ring, is_own_container(from))
     }
 
-    /// Delays a readiness probe while a restarted sidecar takes over the node.
+    /// Delays a readiness probe just after the sidecar has started, until the sidecar knows whether
+    /// the node still serves.
     async fn take_up(&self, path: &str) {
         if path == PATH_READY {
             let mut view = self.view.clone();
@@ -198,16 +203,16 @@ impl PlainServer {
     fn readiness(&self) -> Answer {
         let ready = self.view.borrow().ready;
         if !ready {
-            // Tell the driver, which waits until the kubelet has seen "not ready". If the queue is
-            // full, the next probe tells the driver.
+            // Tell the sidecar's main loop, because it may be waiting until the kubelet has seen
+            // "not ready". Ignore a full queue, because the next probe tries again.
             let _ = self.inputs.try_send(Input::NotReadySeen);
         }
         self.probe(ready)
     }
 
     fn liveness(&self) -> Answer {
-        // If the driver has exited, the view never changes again, so its `live` flag would be
-        // stale.
+        // Fail the probe if the sidecar's main loop has exited, because nothing updates the `live`
+        // flag after that.
         let driven = self.view.has_changed().is_ok();
         self.probe(driven && self.view.borrow().live)
     }
@@ -218,15 +223,16 @@ impl PlainServer {
         let view = self.view.borrow();
         let route = PlainRoute::of(request.uri().path())?;
         let Some(desired) = &view.desired else {
-            // Without a desired document it is unknown whether a bearer token is required, so serve
-            // only the probes.
+            // Serve only the probes until the node has its configuration, because it is unknown
+            // whether the other paths need a bearer token.
             return matches!(route, PlainRoute::Metrics | PlainRoute::Admin(_)).then(ring_unknown);
         };
         let access = desired.access.as_ref()?;
         let needed = match route {
             PlainRoute::Startup | PlainRoute::Ready | PlainRoute::Live => &None,
             PlainRoute::Metrics => &access.metrics_token,
-            // The engine has no bearer token.
+            // Let the local engine fetch its list of peers without a bearer token, because the
+            // engine has none.
             PlainRoute::Admin(Admin::Seeds) if is_own_container(from) => &None,
             PlainRoute::Admin(_) | PlainRoute::Mutating => &access.description_token,
         };
@@ -237,12 +243,13 @@ impl PlainServer {
 /// Whether the caller is a container of this pod. Not every loopback address counts, because
 /// Istio's proxy forwards all outside callers from 127.0.0.6.
 fn is_own_container(from: SocketAddr) -> bool {
-    // On a dual-stack listener, an IPv4 client appears with an IPv4-mapped IPv6 address.
+    // Convert to the canonical form, because a dual-stack listener shows an IPv4 client with an
+    // IPv4-mapped IPv6 address.
     let address = from.ip().to_canonical();
     address == std::net::Ipv4Addr::LOCALHOST || address == std::net::Ipv6Addr::LOCALHOST
 }
 
-/// Whether the node has a proof, and its sidecar has yet to confirm that the node serves.
+/// Whether the node has a proof, but its sidecar has not yet confirmed that the node serves.
 fn is_opening(report: &NodeReport) -> bool {
     report.proof.since.or(report.proof.remembered).is_some()
         && matches!(report.phase, NodePhase::Starting | NodePhase::CatchingUp)
@@ -262,7 +269,8 @@ fn refusal(hash: &Hidden, headers: &HeaderMap) -> Option<Answer> {
     let given = headers.get(AUTHORIZATION).map(HeaderValue::as_bytes);
     let given = given.and_then(|given| given.split_at_checked("Bearer ".len()));
     let token = given.filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"Bearer "));
-    // Comparing hashes is safe against timing attacks: the time reveals nothing about the token.
+    // A plain `==` is safe against timing attacks here, because it compares hashes, not the bearer
+    // token itself.
     if token.is_some_and(|(_, token)| password_hash(token) == hash.reveal()) {
         return None;
     }

@@ -1,4 +1,5 @@
-//! The part of the node's report that is public on the plain port.
+//! Filters the node's status report down to the fields that are safe to publish on the plain HTTP
+//! port.
 //!
 //! A new field of the report is not served on the plain port until it is listed here.
 
@@ -57,7 +58,8 @@ const FIELDS: &[(&str, &str)] = &[
     ("/lastWarmUp", "reason message at"),
     ("/snapshot", "backup attempt startedAt bytes storedBytes state"),
     ("/snapshot/state", "kind reason message retry entry"),
-    // This manifest entry is safe to publish, because the backup's own status shows it too.
+    // Publish this entry of the backup manifest in full, because the backup's own status shows it
+    // too.
     ("/snapshot/state/entry", ALL),
     ("/archive", "chain isDrained failure"),
     ("/archive/chain", "name last until idleUntil"),
@@ -110,7 +112,8 @@ fn has_text(value: &Value) -> bool {
 mod tests {
     use super::*;
 
-    /// A report with every field, from the last release that did not filter its report.
+    /// A sample status report with every field. It comes from the last release that published its
+    /// report unfiltered.
     fn released() -> Value {
         serde_json::from_str(include_str!("released_report.json")).unwrap()
     }
@@ -153,8 +156,8 @@ mod tests {
         assert_eq!(open["engine"]["order"]["knowsDatabases"], true);
     }
 
-    /// These fields must be public: without an operator, `dynomite-local` and the other nodes read
-    /// them from the plain port.
+    /// Tests that the fields about unreplicated and lost writes are public. Without an operator,
+    /// `dynomite-local` and the other nodes read these fields from the plain HTTP port.
     #[test]
     fn the_writes_at_risk_and_the_losses_are_open() {
         let mut report = released();

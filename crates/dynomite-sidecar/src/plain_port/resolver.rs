@@ -12,12 +12,13 @@ use tokio::task::JoinSet;
 
 use crate::driver_channels::SidecarView;
 
-/// How long after the operator's last call its addresses are preferred over DNS. This covers
-/// several reconciliations, and a pod's new address arrives in a new document within one.
+/// For how long after the operator's last call the peer addresses from the operator are preferred
+/// over DNS. This covers several reconciliations, and the operator sends a pod's new address within
+/// one reconciliation.
 const OPERATOR_ADDRESS_TTL: Duration = Duration::from_secs(30);
 
-/// Interval between two rounds of DNS lookups, and so roughly the age of the addresses in an
-/// engine's seeds.
+/// Interval between two rounds of DNS lookups. The peer addresses that the engine gets are
+/// therefore about this old.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Limit on concurrent DNS lookups. Each lookup occupies a thread.
@@ -32,10 +33,10 @@ pub(super) fn is_operator_fresh(view: &SidecarView) -> bool {
         .is_some_and(|at| at.elapsed() < OPERATOR_ADDRESS_TTL)
 }
 
-/// The peers as seeds for the engine, in the document's order.
+/// Builds the engine's list of peers (the seeds), in the same order as `peers`.
 ///
-/// A peer without an address is never left out, because the engine would give its token range to a
-/// neighbour. It keeps its last known address, or else is listed by host name.
+/// A peer without an address is never left out, because the engine would give that peer's token
+/// range to a neighbour. Such a peer keeps its last known address, or else is listed by host name.
 pub(super) fn seeds(
     peers: &[Peer],
     operator_fresh: bool,
@@ -62,7 +63,7 @@ fn host(peer: &Peer, operator_fresh: bool, resolved: &HashMap<String, IpAddr>) -
     best.unwrap_or_else(|| peer.host.clone())
 }
 
-/// The resolved addresses by host name; clones share them.
+/// A cache of the peers' IP addresses by host name. All clones share the cache.
 #[derive(Clone, Debug)]
 pub(super) struct Resolver {
     known: Arc<RwLock<HashMap<String, IpAddr>>>,
@@ -120,7 +121,8 @@ async fn round(view: &watch::Receiver<SidecarView>, known: &RwLock<HashMap<Strin
     known.retain(|host, _| peers.iter().any(|peer| peer.host == *host));
 }
 
-/// The hosts that have no fresh address from the operator.
+/// The host names that need a DNS lookup, because the operator has supplied no recent address for
+/// them.
 fn wanted(peers: &[Peer], operator_fresh: bool) -> Vec<String> {
     let to_resolve = peers
         .iter()
@@ -151,7 +153,8 @@ mod tests {
     fn the_best_address_is_taken_and_no_peer_is_lost() {
         let (seen, found) = (Some("10.0.0.1"), Some("10.0.0.2"));
         let name = "ring-dc1-b-1.ring-nodes.default.svc.cluster.local";
-        // (operator has called recently, address in the document, address from DNS) -> host
+        // Each case: whether the operator has called recently, the address from the operator, the
+        // address from DNS, and the expected host.
         let cases = [
             (true, seen, found, "10.0.0.1"),
             (true, seen, None, "10.0.0.1"),

@@ -1,4 +1,5 @@
-//! Every path of the plain port: what it answers, to whom, and that none of them changes anything.
+//! Tests every path of the sidecar's plain HTTP port: what it answers, to whom, and that it changes
+//! nothing.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -299,7 +300,8 @@ async fn the_status_has_the_last_backup_the_last_restore_and_the_kind_of_store()
     }
 }
 
-/// The request of Netflix's engine, and the parts of the response that it needs.
+/// Tests that Netflix's engine can fetch its list of peers (the seeds). Sends that engine's
+/// request, and checks the parts of the response that it needs.
 #[tokio::test]
 async fn an_old_engine_gets_its_seeds_over_http_1_0() {
     let node = node();

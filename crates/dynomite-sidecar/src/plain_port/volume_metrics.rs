@@ -1,4 +1,4 @@
-//! The space on the data volume, measured on each scrape.
+//! Measures the space on the data volume for each metrics scrape.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,7 +12,7 @@ const MEASURE_TIMEOUT: Duration = Duration::from_secs(1);
 /// not one thread per scrape.
 static MEASURING: Semaphore = Semaphore::const_new(1);
 
-/// The metrics, unless the volume cannot be measured in time.
+/// Renders the volume's metrics. Returns `None` if the volume cannot be measured in time.
 pub(super) async fn text(directory: PathBuf) -> Option<String> {
     let volume = tokio::time::timeout(MEASURE_TIMEOUT, measure(directory))
         .await

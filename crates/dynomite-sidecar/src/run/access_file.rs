@@ -1,4 +1,5 @@
-//! The engine's `access.json`: the operator's users and keys, and the node's certificate for peers.
+//! Writes the engine's `access.json`. The file has the users and keys from the operator, and the
+//! certificate that the node presents to its peers.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -20,20 +21,21 @@ use crate::site::Site;
 /// peer gets the new CA from its own kubelet, which can take up to two minutes.
 const CA_PROPAGATION_DELAY: Duration = Duration::from_mins(3);
 
-/// Keeps the engine's access files in sync with the node's desired document and certificates.
+/// Keeps the engine's files of users and keys in sync with the operator's configuration and the
+/// node's certificates.
 #[derive(Debug, Default)]
 pub(super) struct AccessFiles {
-    /// The certificate that the engine presents. If a certificate from a newer CA is waiting to
-    /// replace it, also the time at which that certificate appeared.
+    /// The certificate that the engine presents. The time is set while a certificate from a newer
+    /// CA waits to replace it, and says when the newer certificate appeared.
     shown: Option<(Arc<PemFiles>, Option<Instant>)>,
     written: Option<AccessFile>,
-    /// The document and the certificates of the last successful refresh.
+    /// The configuration and the certificates from which the files were last written.
     sources: Option<(Arc<NodeDesired>, Option<Arc<PemFiles>>)>,
 }
 
 impl AccessFiles {
-    /// Updates the files when the document or the certificates have changed, or the wait for the
-    /// peers is over. After a failure, the next call tries again.
+    /// Rewrites the files when the configuration or the certificates have changed, or when the
+    /// peers have had time to learn a new CA. After a failure, the next call tries again.
     pub(super) fn refresh(
         &mut self,
         site: &Site,
@@ -97,7 +99,7 @@ impl AccessFiles {
             if let Some(identity) = identity {
                 write_private(&site.authorities(), identity.authorities.as_bytes())?;
             }
-            // Strings and booleans always serialise.
+            // Ignore the serialisation error, because strings and booleans always serialise.
             write_private(
                 &site.access_file(),
                 &serde_json::to_vec(&file).unwrap_or_default(),
@@ -111,9 +113,9 @@ impl AccessFiles {
     /// after the peers have had time to learn that CA.
     fn choose(&mut self, newest: &Arc<PemFiles>, now: Instant) -> Arc<PemFiles> {
         let (shown, since) = self.shown.get_or_insert_with(|| (Arc::clone(newest), None));
-        // The newest CA comes first in the bundle, so a previous CA at a later position means a
-        // rotation. If the previous CA is not in the bundle at all, switch at once: peers would
-        // reject the previous certificate.
+        // Delay the switch only during a CA rotation. The newest CA comes first in the bundle, so
+        // in a rotation the previous CA is at a later position. If the previous CA is not in the
+        // bundle at all, switch at once, because peers would reject the previous certificate.
         let earlier = shown
             .authorities
             .split("-----END")

@@ -1,5 +1,5 @@
-//! The *ballast*: a file that only reserves disk space, and is deleted to free that space when the
-//! volume is full.
+//! Manages the *ballast*, a file that only reserves disk space. When the volume is full, the
+//! sidecar deletes the ballast to free that space.
 //!
 //! The ring rejects writes that add data before the volume is full, but other programs may share
 //! the volume and fill it. With the freed space, the store can save its last writes, and the node

@@ -1,5 +1,5 @@
-//! The timeout of a health check. On a timeout, it also finds out whether the unresponsive process
-//! is busy or idle.
+//! Applies a timeout to a health check. On a timeout, also finds out whether the unresponsive
+//! process is busy or idle.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -13,9 +13,9 @@ use crate::site::Site;
 /// The longest interval between two CPU samples of an unresponsive process.
 const MAX_SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Extra time for a process that was busy during the last check. Otherwise a process that is always
-/// a little late would never pass a check. It cannot be much longer, or the lifecycle's last
-/// observation of the process could expire.
+/// Extra time for the next health check of a process that was busy during the last check. Otherwise
+/// a process that is always a little late would never pass a check. The time cannot be much longer,
+/// because the node's state machine would then treat the last result as expired.
 const BUSY_GRACE_PERIOD: Duration = Duration::from_secs(2);
 
 #[derive(Debug, PartialEq, Eq)]
@@ -38,9 +38,9 @@ impl CheckTimer {
         }
     }
 
-    /// Waits for a check, and samples the process only if the answer is slow. The timeout counts
-    /// sleep intervals instead of elapsed time, so that a CPU-starved sidecar does not blame its
-    /// own delay on the process.
+    /// Waits for a health check. If the answer is slow, samples the CPU usage of the process. The
+    /// timeout counts sleep intervals instead of elapsed time, so that a CPU-starved sidecar does
+    /// not blame its own delay on the process.
     pub(super) async fn wait<T>(
         &mut self,
         timeout: Duration,
@@ -101,7 +101,8 @@ mod tests {
             Err(Timeout::Idle)
         );
 
-        // The launcher answers once, and late.
+        // Play the supervisor of the checked process. It sends the process's `stat` file only once,
+        // and late.
         enter('R');
         thread_stat::send(
             &launcher.accept().await.unwrap().0,

@@ -1,4 +1,5 @@
-//! The desired document in a file, for a node without an operator.
+//! Reads the node's configuration (the desired document) from a file, for a node that runs without
+//! an operator.
 
 use std::fs;
 use std::io;
@@ -15,11 +16,12 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::driver_channels::{Input, SidecarView};
 use crate::site::Site;
 
-/// How often the file is polled. It is short because each start of a local ring waits up to this
-/// long for the permission to serve, which arrives in the file.
+/// How often the file is polled. The interval is short because it delays each start of a ring
+/// outside Kubernetes. Such a ring gets its permission to serve through this file.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Watches the file and sends its document to the driver.
+/// Watches the file with the node's configuration, and sends each new version to the sidecar's main
+/// loop.
 pub(super) struct DesiredFile {
     pub(super) path: PathBuf,
     pub(super) site: Arc<Site>,
@@ -33,12 +35,13 @@ pub(super) struct DesiredFile {
 pub(super) enum ReadOutcome {
     Same,
     Taken,
-    /// The node keeps its old document, for this reason.
+    /// The node has rejected the file for this reason, and keeps its old configuration.
     Refused(String),
 }
 
 impl DesiredFile {
-    /// Hands the file's content to the driver, now and whenever it changes.
+    /// Sends the file's content to the sidecar's main loop, at once and whenever the content
+    /// changes.
     pub(super) async fn follow(mut self) {
         let path = self.path.display().to_string();
         while !self.inputs.is_closed() {
@@ -53,7 +56,8 @@ impl DesiredFile {
         }
     }
 
-    /// Reads the file and sends the document if it has changed.
+    /// Reads the file. If the configuration in it has changed, validates it and sends it to the
+    /// sidecar's main loop.
     pub(super) async fn look(&mut self) -> ReadOutcome {
         let read = fs::read(&self.path);
         let seen = read.as_ref().cloned().map_err(io::Error::kind);
@@ -103,20 +107,20 @@ impl DesiredFile {
         match answered.await {
             Ok(Ok(_)) => ReadOutcome::Taken,
             Ok(Err(refused)) => ReadOutcome::Refused(refused.why.to_string()),
-            // The driver is shutting down.
+            // There is no reply, because the sidecar's main loop is shutting down.
             Err(_) => ReadOutcome::Same,
         }
     }
 
-    /// Gives the document the next generation after the current document. Returns `None` if the two
-    /// documents are equal.
+    /// Sets the generation of a new configuration to that of the current configuration plus one.
+    /// Returns `None` if the two configurations are equal.
     fn following(&self, mut desired: NodeDesired) -> Option<NodeDesired> {
         desired.node.pod_uid.clone_from(&self.site.pod_uid);
         if let Some(held) = &self.view.borrow().desired {
             desired.generation = held.generation;
             desired.cluster_generation = desired.cluster_generation.max(held.cluster_generation);
-            // Compare the whole documents: their digest would miss a change of the replication
-            // mode, the log settings or the users.
+            // Compare all fields, because the configuration's digest would miss a change of the
+            // replication mode, the log settings or the users.
             if desired == **held {
                 return None;
             }
@@ -128,8 +132,9 @@ impl DesiredFile {
     }
 }
 
-/// Adds the store's fsync settings for a durable ring, as the operator would. An error says what
-/// the document must have.
+/// Adds the store's fsync settings if the ring is durable, as the operator would. A durable ring
+/// syncs each write to disk before it acknowledges the write. An error says which setting the
+/// configuration is missing.
 fn add_sync_settings(desired: &mut NodeDesired) -> Result<(), String> {
     if !desired.log.is_durable {
         return Ok(());

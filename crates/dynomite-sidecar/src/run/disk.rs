@@ -1,4 +1,5 @@
-//! The node's files: its saved state, and the files that store and engine read.
+//! Reads and writes the node's files: its saved state, and the files that the store and the engine
+//! read.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -17,9 +18,9 @@ use crate::engine_conf::engine_conf;
 use crate::site::Site;
 use crate::store::{self, Store};
 
-/// In a rescaled ring, the record and the desired document are saved as `[4, content]`, so that a
-/// sidecar of an older release fails to parse them. With just a new field, that sidecar would
-/// ignore the field and route by the wrong tokens.
+/// The format number of the node's state files in a rescaled ring. The node record and the
+/// configuration are then saved as `[4, content]`, so that a sidecar of an older release fails to
+/// parse them. That sidecar would ignore a new field, and would route by the wrong tokens.
 const RESCALED_FORMAT: u32 = 4;
 
 #[derive(Debug, thiserror::Error)]
@@ -74,13 +75,13 @@ pub(super) fn record_path(site: &Site) -> PathBuf {
     memory(site).join("record.json")
 }
 
-/// Loads the desired document that the node saved last.
+/// Loads the configuration (desired document) that the node saved last.
 pub(super) fn load_desired(site: &Site) -> Option<NodeDesired> {
     load(&desired_path(site))
 }
 
-/// An unreadable file counts as missing. The operator sends the document again, and no proof is
-/// assumed.
+/// Loads a JSON state file. An unreadable file counts as missing. That is safe: the operator sends
+/// the configuration again, and the node assumes that it has no proof.
 pub(super) fn load<T: DeserializeOwned>(path: &Path) -> Option<T> {
     let bytes = match fs::read(path) {
         Ok(bytes) => bytes,
@@ -128,22 +129,22 @@ pub(super) fn save_record(site: &Site, record: &Record) -> io::Result<()> {
 fn save<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
     let bytes = serde_json::to_vec_pretty(value).map_err(io::Error::other)?;
     let fresh = path.with_extension("new");
-    // The desired document contains secret keys, so other users get no access. The kubelet assigns
-    // the volume's files to the pod's group.
+    // Give other users no access, because the saved configuration contains secret keys. Allow the
+    // file's group, because the kubelet assigns the volume's files to the pod's group.
     let mut options = File::options();
     let options = options.write(true).create(true).truncate(true).mode(0o660);
     let mut file = options.open(&fresh)?;
     file.write_all(&bytes)?;
     file.sync_all()?;
     fs::rename(&fresh, path)?;
-    // The rename is durable only after the directory is synced.
+    // Sync the directory, because only that makes the rename durable.
     match path.parent() {
         Some(directory) => File::open(directory)?.sync_all(),
         None => Ok(()),
     }
 }
 
-/// The last modification of the files that a store loads. For a killed store, this is the time of
+/// When the files that the store loads were last modified. For a killed store, this is the time of
 /// its last write.
 fn last_written(site: &Site, store: &dyn Store) -> Option<Timestamp> {
     let files = store.data_files().iter().flat_map(|name| {
@@ -154,7 +155,8 @@ fn last_written(site: &Site, store: &dyn Store) -> Option<Timestamp> {
         }
     });
     let times = files.filter_map(|path| {
-        // A store does not load the leftovers of an unfinished save or rewrite.
+        // Skip the leftovers of an unfinished save or rewrite, because the store does not load
+        // them.
         let is_loaded = !path.file_name()?.to_str()?.starts_with("temp-");
         let facts = fs::metadata(&path).ok().filter(|_| is_loaded)?;
         Timestamp::try_from(facts.modified().ok()?).ok()

@@ -1,4 +1,5 @@
-//! The task that saves desired documents and node records.
+//! Runs the task that saves two files: the node's configuration (the desired document), and the
+//! node record, which has the node's own state.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,16 +19,16 @@ const SAVE_BACKOFF: Duration = Duration::from_secs(2);
 pub(super) type DesiredReply = oneshot::Sender<Result<NodeReport, RefusedDesired>>;
 
 pub(super) enum WriteRequest {
-    /// Save the document, then reply with the node's report.
+    /// Save the configuration, then reply with the node's status report.
     Desired(Box<NodeDesired>, DesiredReply),
     Save(Box<Record>),
     Record(CommandId, Box<Record>),
-    /// Reply whether the last record was saved.
+    /// Reply with the result of the last save of the node record.
     LastSave(oneshot::Sender<SaveResult>),
 }
 
-/// Writes documents and records in order, off the driver's thread. A slow disk must not keep the
-/// node from noticing a crash.
+/// Saves configurations and node records in the order of the requests. The writes run off the
+/// sidecar's main thread, so that a slow disk cannot keep the sidecar from noticing a crash.
 pub async fn attend(
     site: Arc<Site>,
     view: watch::Receiver<SidecarView>,
@@ -43,7 +44,7 @@ pub async fn attend(
         let request = match next.take() {
             Some(request) => Some(request),
             None if failed.is_none() => requests.recv().await,
-            // Retry a failed save on a timer. An idle node saves no further record, so it would
+            // Retry a failed save on a timer. An idle node has nothing new to save, so it would
             // otherwise never notice that its volume works again.
             None => match tokio::time::timeout(SAVE_BACKOFF, requests.recv()).await {
                 Ok(request) => request,
@@ -58,13 +59,13 @@ pub async fn attend(
                 continue;
             }
             WriteRequest::LastSave(sender) => {
-                // The caller may have stopped waiting.
+                // Ignore an error, because the caller may have stopped waiting.
                 let _ = sender.send(last.clone());
                 continue;
             }
             WriteRequest::Save(mut record) => {
-                // Records arrive every second. If the disk is slower than that, save only the
-                // newest queued record.
+                // Save only the newest queued node record. A new record arrives every second, and
+                // the disk may be slower than that.
                 while next.is_none() {
                     match requests.try_recv() {
                         Ok(WriteRequest::Save(newer)) => record = newer,
@@ -76,14 +77,14 @@ pub async fn attend(
             }
             WriteRequest::Record(id, record) => (Some(id), record),
         };
-        // Retry a failed save of the desired document. The operator does not send it again, and the
-        // older document on disk may contain a revoked password.
+        // Retry a failed save of the configuration. The operator does not send it again, and the
+        // older configuration on disk may contain a revoked password.
         if let Some(desired) = unsaved.take() {
             unsaved = save_desired(&site, desired).await;
         }
         let report = view.borrow().report.clone();
-        // Do not retry a record that was saved for a lifecycle command: the lifecycle is told of
-        // the failure, and does not rely on that record.
+        // Do not retry a save that the node's state machine has requested with a command id. The
+        // state machine is told of the failure, and does not rely on that save.
         let again = id.is_none().then(|| record.clone());
         let at = Arc::clone(&site);
         let save = move || {
@@ -107,7 +108,7 @@ pub async fn attend(
     }
 }
 
-/// Returns the document if it could not be saved.
+/// Saves the node's configuration. Returns it if the save fails, so that the caller can retry.
 async fn save_desired(site: &Arc<Site>, desired: Arc<NodeDesired>) -> Option<Arc<NodeDesired>> {
     let document = Arc::clone(&desired);
     let site = Arc::clone(site);

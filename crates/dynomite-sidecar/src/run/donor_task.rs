@@ -1,6 +1,7 @@
-//! The task that queries the donor and the peers during a warm-up.
+//! Runs the task that queries the donor and the peers during a warm-up.
 //!
-//! Reads a donor's store before any data is dropped, and refuses a store that is too new to copy.
+//! The task reads the state of the donor's store before this node drops any data. It refuses a
+//! donor whose store version is too new to copy.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -26,21 +27,22 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
 const PEERS_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Timeout for the donor's report, which says how its data was proven.
+/// Timeout for reading the donor's status report, which describes the donor's proof.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Debug)]
 pub(crate) struct PeerAccess {
     pub(crate) client: PeerClient,
-    /// Limits the donor's replication stream.
+    /// Controls how far the donor's replication stream may reach the local store.
     pub(crate) gate: Arc<Gate>,
 }
 
 #[derive(Clone, Debug)]
 pub(super) enum DonorCommand {
     Read,
-    /// Read a cutover point: the donor's replication offset, with the writes that its engine had
-    /// received at that offset.
+    /// Read a cutover point, at which this node can switch from copying to live writes. The point
+    /// is the donor's replication offset, with the writes that the donor's engine had received at
+    /// that offset.
     Cut,
     /// Ask the peers whether they know this node's address.
     Peers,
@@ -49,14 +51,14 @@ pub(super) enum DonorCommand {
     Fill {
         began: jiff::Timestamp,
     },
-    /// Let the donor's stream through up to an offset.
+    /// Let the donor's paused replication stream reach the local store up to an offset.
     LetThrough {
         history: String,
         offset: u64,
     },
 }
 
-/// Carries out commands one at a time, until the driver exits.
+/// Carries out commands one at a time, until the sidecar's main loop exits.
 pub async fn attend(
     site: Arc<Site>,
     reach: PeerAccess,
@@ -122,8 +124,8 @@ async fn read(
             add_writes(&mut sight, client, view).await;
             Event::Donor(id, sight)
         }
-        // Do not copy without the donor's report: the report decides whether this node's files must
-        // be kept before the copy replaces them.
+        // Fail if the donor's report cannot be read. The report decides whether this node must keep
+        // its old files before the copy replaces them.
         Ok(Err(error)) => Event::Failed(id, format!("its report could not be read: {error}")),
         Err(_) => Event::Failed(id, "the donor's sidecar did not answer".to_owned()),
     }
@@ -135,15 +137,15 @@ fn begins_copy(view: &SidecarView) -> bool {
 }
 
 fn begins_warm_up(view: &SidecarView) -> bool {
-    // A node that is about to resume from its own files reports no warm-up, so check for that case
-    // separately.
+    // Also cover a node that is about to resume from its own files. Such a node has no proof, but
+    // reports no warm-up yet.
     let may_resume = view.report.unproven.is_some() && view.report.warm_up.is_none();
     may_resume || begins_copy(view)
 }
 
-/// Adds facts from the donor's report that matter before a warm-up begins: its log position, and
-/// when its data was accepted without a proof. For a store that has no run id of its own, also
-/// derives an id from the report.
+/// Reads the donor's status report, and adds the facts that matter before a warm-up begins. These
+/// are the donor's log position, and the time at which its data was last accepted as complete
+/// without a proof. If the donor's store has no run id, also derives an id from the report.
 async fn add_report(
     mut sight: DonorObservation,
     client: &PeerClient,
@@ -166,23 +168,23 @@ async fn add_report(
     };
     let (proof, engine) = (&report.proof, report.engine.as_ref());
     sight.order = engine.and_then(|it| it.order.clone()).map(Box::new);
-    // Sidecars of older releases do not report `accepted`. They only show whether they accepted
-    // their own data.
+    // Fall back to the time at which the donor accepted its own data, because sidecars of older
+    // releases do not report `accepted`.
     let own = proof
         .since
         .filter(|_| proof.kind == ProofKind::AcceptedLocal);
     sight.accepted = proof.accepted.or(own);
     if sight.run_id.is_empty() {
-        // The start of the proof can serve as a run id, because a restart, a copy and a restore
-        // each lead to a new proof.
+        // Use the start time of the donor's proof as a run id. That works because a restart, a copy
+        // and a restore each lead to a new proof.
         sight.run_id = format!("proven at {}", proof.since.unwrap_or_default());
     }
     sight.reports.push(report);
     Ok(sight)
 }
 
-/// Adds the reports of all donors, with the writes that each has received. A node of a classical
-/// (leaderless) ring chooses its donor by those writes.
+/// Adds the status reports of all candidate donors, with the writes that each has received. In
+/// leaderless (classical) replication, a node chooses its donor by those writes.
 async fn add_writes(
     sight: &mut DonorObservation,
     client: &PeerClient,
@@ -196,8 +198,8 @@ async fn add_writes(
         return;
     };
     let received = known.engine.as_ref().and_then(|it| it.received.as_ref());
-    // A ring that is configured for leader-based replication may not have switched from classical
-    // mode yet.
+    // Also check whether the donor has a log position. A ring that is configured for leader-based
+    // replication may still be running in leaderless (classical) mode.
     let is_classical =
         received.is_some_and(|it| desired.order.is_classical() || it.position.is_none());
     if !is_classical || desired.store.kind.is_cache() {
@@ -207,16 +209,17 @@ async fn add_writes(
     let asked = asked.map(|it| current_report(client, it, known));
     let answers = futures::future::join_all(asked).await;
     let mut reports: Vec<_> = answers.into_iter().flatten().collect();
-    // The donor may have been removed from the desired document since the attempt began.
+    // Always include the current donor, although the operator may have removed it from the list
+    // since the attempt began.
     if reports.iter().all(|it| it.node != known.node) {
         reports.push(known.clone());
     }
     sight.reports = reports;
 }
 
-/// Fetches a donor's report, with the writes that it has received up to this moment. The report
-/// alone has the writes as of the donor's last health check, which may be older than this node's
-/// record of its own writes.
+/// Fetches a donor's status report, and updates it with the writes that the donor has received up
+/// to this moment. The report alone lists the writes as of the donor's last health check. The donor
+/// could then seem to be behind this node.
 async fn current_report(
     client: &PeerClient,
     donor: &Donor,
@@ -239,15 +242,16 @@ async fn current_report(
     Some(report)
 }
 
-/// The hosts in this datacenter that are unreachable, or whose engine does not know this node's
-/// address yet.
+/// Returns the peers in this datacenter that are unreachable, or whose engine does not know this
+/// node's address yet.
 async fn unaware(
     site: &Site,
     client: &PeerClient,
     view: &watch::Receiver<SidecarView>,
 ) -> Vec<String> {
     let desired = view.borrow().desired.clone();
-    // A node without a pod address has a stable name, so its peers have no new address to learn.
+    // Skip the check for a node without a pod address. Such a node has a stable name, so its peers
+    // have no new address to learn.
     let (Some(desired), Some(own)) = (desired, site.address) else {
         return Vec::new();
     };
@@ -256,7 +260,8 @@ async fn unaware(
         .peers
         .iter()
         .filter(|peer| peer.datacenter == *datacenter)
-        // A pod without an address has no engine yet, and gets the seeds when it starts.
+        // Skip a pod without an address. It has no engine yet, and gets the current addresses when
+        // it starts.
         .filter(|peer| peer.address.is_some())
         .cloned()
         .collect();
@@ -276,7 +281,7 @@ async fn unaware(
             }
         }
     };
-    // A peer that has not answered by the timeout stays in the list.
+    // Ignore the timeout, so that a peer that has not answered stays in the list.
     let _ = tokio::time::timeout(PEERS_TIMEOUT, asking).await;
     names
 }

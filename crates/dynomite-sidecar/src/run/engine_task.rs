@@ -1,4 +1,4 @@
-//! The task that polls the engine's REST and client ports, and sends it commands.
+//! Runs the task that polls the engine's REST and client ports, and sends commands to the engine.
 
 use std::io;
 use std::net::SocketAddr;
@@ -27,15 +27,16 @@ pub(super) enum EngineCommand {
     Consistency(ReadWriteConsistency),
     /// Set the request timeout, in milliseconds.
     Timeout(u32),
-    /// Check that the live writes that the engine has captured during the warm-up continue without
-    /// a gap from the writes that the donor had received.
+    /// During a warm-up, the engine buffers (captures) live writes. Check that these follow without
+    /// a gap on the given writes, which the donor had received.
     CheckCapture(Box<Received>),
-    /// Count the donor's writes as received, and apply the captured writes that come after them.
+    /// Count the donor's writes as received, and apply the buffered live writes that come after
+    /// them.
     CommitCapture(Box<Received>),
     Resume,
 }
 
-/// Polls the engine and carries out commands, until the driver exits.
+/// Polls the engine and carries out commands, until the sidecar's main loop exits.
 pub async fn attend(site: Arc<Site>, mut inbox: Inbox<EngineCommand>, events: mpsc::Sender<Event>) {
     let mut reader = InfoReader::default();
     let mut timer = CheckTimer::new(&site, ProcessName::Engine);
@@ -57,7 +58,8 @@ pub async fn attend(site: Arc<Site>, mut inbox: Inbox<EngineCommand>, events: mp
 }
 
 async fn look(site: &Site, reader: &mut InfoReader, timer: &mut CheckTimer, pace: Pace) -> Event {
-    // One port may answer while the other port times out.
+    // Keep the two results in separate variables, because one port may answer while the other port
+    // times out.
     let (mut seen, mut answer) = (None, PingAnswer::Slow);
     let both = async {
         let rest = async { seen = Some(see(reader, site.admin()).await) };
@@ -85,7 +87,7 @@ async fn see(reader: &mut InfoReader, admin: SocketAddr) -> Result<EngineInfo, E
     let info = reader.read(admin).await?;
     let state = match info.get("state").and_then(Value::as_str) {
         Some(state) => parse_state(state),
-        // Netflix's engine has no state in `/info`.
+        // Ask for the state separately, because Netflix's engine does not report it in `/info`.
         None => parse_state(&String::from_utf8_lossy(
             &get(admin, "/state/get_state").await?,
         )),
@@ -168,8 +170,8 @@ async fn obey(site: &Site, command: EngineCommand) -> Result<(), EngineError> {
                 EngineState::Other => return Err(EngineError::NoSuchState),
             };
             get(admin, &format!("/state/{word}")).await?;
-            // Only Netflix's engine needs the no-op write of `push`. It is recognised by reporting
-            // no incarnation.
+            // Send a no-op write to Netflix's engine, which otherwise does not release its buffered
+            // writes. That engine is recognised by the missing `incarnation` in its `/info`.
             if state == EngineState::Resuming
                 && InfoReader::default().read(admin).await?["incarnation"].is_null()
             {
@@ -204,8 +206,9 @@ async fn obey(site: &Site, command: EngineCommand) -> Result<(), EngineError> {
 }
 
 /// Sends a no-op write to the engine as a peer would, and waits for the reply. Netflix's engine
-/// releases its held writes only when another write arrives while it is RESUMING. Without this
-/// write, the held writes and all later ones would stay queued until they time out.
+/// buffers writes during a warm-up, and releases them only when another write arrives in the state
+/// `RESUMING`. Without this write, the buffered writes and all later ones would stay queued until
+/// they time out.
 async fn push(peer: SocketAddr) -> io::Result<()> {
     /// The longest possible reply, including the header.
     const ANSWER_LIMIT: usize = 512;
@@ -279,8 +282,8 @@ async fn ping_over(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     request: &[u8],
 ) -> io::Result<Hidden<Vec<u8>>> {
-    /// Large enough for any reply. Closing with unread bytes would reset the connection, which the
-    /// engine counts as an error.
+    /// The size of the read buffer, which is large enough for any reply. Closing with unread bytes
+    /// would reset the connection, which the engine counts as an error.
     const ANSWER_LIMIT: usize = 4096;
     stream.write_all(request).await?;
     let mut line = Vec::new();
@@ -318,8 +321,8 @@ mod tests {
         }
     }
 
-    /// A server that answers one request per connection, with the first table entry whose key
-    /// occurs in the request.
+    /// Starts a fake server that answers one request per connection. It replies with the first
+    /// `table` entry whose key occurs in the request.
     async fn answering(table: &'static [(&'static str, &'static str)]) -> (SocketAddr, Requests) {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("has an address");

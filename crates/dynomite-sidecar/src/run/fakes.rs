@@ -1,5 +1,5 @@
-//! A fake pod for the driver's tests: launchers, store, engine and donor that speak the real
-//! protocols.
+//! Provides a fake pod for tests of the sidecar's main loop. Its store, engine, donor and process
+//! supervisors (launchers) speak the real protocols.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -30,7 +30,7 @@ pub(super) struct Pod {
     pub(super) used_memory: u64,
     /// The error that the store replies to PING; empty for PONG.
     pub(super) complaint: String,
-    /// How many times the engine's client port has forwarded that error.
+    /// How many times the engine's client port has forwarded the store's error to a client.
     pub(super) complained: u32,
     /// The error that the donor's store replies to PING.
     pub(super) donor_complaint: String,
@@ -43,7 +43,8 @@ pub(super) struct Pod {
     store_task: Option<JoinHandle<()>>,
 }
 
-/// The fake processes and their launchers.
+/// The fake store, engine and donor, and the fake supervisors (launchers) that start and stop the
+/// processes.
 pub(super) struct Fakes {
     site: Site,
     pod: Arc<Mutex<Pod>>,
@@ -52,7 +53,7 @@ pub(super) struct Fakes {
 }
 
 impl Fakes {
-    /// Starts a pod on free ports, and writes them into `site`.
+    /// Starts the fake pod on free ports, and writes the port numbers into `site`.
     pub(super) async fn start(site: &mut Site) -> Arc<Self> {
         let admin = TcpListener::bind((site.local, 0)).await.expect("a port");
         let client = TcpListener::bind((site.local, 0)).await.expect("a port");
@@ -196,7 +197,7 @@ impl Fakes {
         }
     }
 
-    /// The engine's REST port.
+    /// Serves the fake engine's REST port.
     async fn engine(self: Arc<Self>, listener: TcpListener) {
         while let Ok((stream, _)) = listener.accept().await {
             let mut stream = BufReader::new(stream);
@@ -237,7 +238,7 @@ impl Fakes {
         }
     }
 
-    /// The engine's client port.
+    /// Serves the fake engine's client port.
     async fn clients(self: Arc<Self>, listener: TcpListener) {
         while let Ok((stream, _)) = listener.accept().await {
             let mut stream = BufReader::new(stream);
@@ -259,7 +260,8 @@ impl Fakes {
         }
     }
 
-    /// The donor behind the replication tunnel: a proven store with three keys.
+    /// Serves the fake donor, a store with three keys, at the loopback port through which a node
+    /// reaches its donor.
     async fn donor(self: Arc<Self>, listener: TcpListener) {
         while let Ok((stream, _)) = listener.accept().await {
             let mut stream = BufReader::new(stream);
@@ -280,12 +282,13 @@ impl Fakes {
     }
 }
 
-/// One run of the store, until its task is aborted.
+/// Runs the fake store until this task is aborted.
 async fn store(path: PathBuf, pod: Arc<Mutex<Pod>>) {
     // Like Redis, remove a leftover socket file.
     let _ = std::fs::remove_file(&path);
     let listener = UnixListener::bind(path).expect("can listen");
-    // Dropped with the task, so that the connections close when the store is killed.
+    // Keep the connections in a `JoinSet`, so that they close when the store is killed and this
+    // task is dropped.
     let mut connections = tokio::task::JoinSet::new();
     while let Ok((stream, _)) = listener.accept().await {
         connections.spawn(converse(stream, Arc::clone(&pod)));
@@ -347,7 +350,7 @@ async fn converse<S: AsyncRead + AsyncWrite + Unpin>(stream: S, pod: Arc<Mutex<P
     }
 }
 
-/// The answer to a PING.
+/// The reply to `PING`: the error `complaint`, or `PONG` if it is empty.
 fn pong(complaint: &str) -> String {
     if complaint.is_empty() {
         return "+PONG\r\n".to_owned();

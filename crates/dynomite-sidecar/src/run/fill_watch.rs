@@ -1,5 +1,5 @@
-//! Runs the *fill* of one warm-up attempt: the key-by-key copy for a store without a replication
-//! stream (memcached). Checks meanwhile that the donor and this node's engine have received the
+//! Runs the *fill* of a warm-up: the key-by-key copy for a store without a replication stream
+//! (memcached). During the copy, checks that the donor and this node's engine have received the
 //! same writes.
 
 use std::io;
@@ -18,8 +18,8 @@ use crate::site::Site;
 use crate::store::{FillWatch, answer};
 use crate::{engine_rest, tunnel};
 
-/// How long the donor may lag behind a write that this node has, and how long either engine may be
-/// unreachable, before the fill fails.
+/// The copy fails if the donor lacks one of this node's writes for this long, or if either node's
+/// engine is unreachable for this long.
 const LAG_TIMEOUT: Duration = Duration::from_secs(10);
 const LAG_BACKOFF: Duration = Duration::from_millis(20);
 
@@ -50,8 +50,9 @@ impl RunningFill<'_> {
     }
 
     async fn fill(&self) -> io::Result<()> {
-        // The engine never sees the timestamps of the copied items. Give it the donor's cutover
-        // offset as a lower bound, so that it does not mistake a delayed write for a newer one.
+        // Give the engine the donor's current offset as a lower bound for the timestamps of writes.
+        // The engine never sees the timestamps of the copied items, so it could otherwise mistake a
+        // delayed write for a newer one.
         let floor = format!(
             "/capture/floor/{}",
             with_retries(|| self.cut()).await?.offset
@@ -71,8 +72,8 @@ impl RunningFill<'_> {
         }
     }
 
-    /// Reads a cutover point from the donor. It includes only writes that the donor's store has
-    /// executed.
+    /// Reads the donor's current position (a cutover point). The position includes only writes that
+    /// the donor's store has executed.
     async fn cut(&self) -> io::Result<Box<CutPoint>> {
         let wanted = tunnel::wanted(&self.view.borrow());
         let (donor, ask) = wanted.ok_or_else(|| io::Error::other("it is no longer a donor"))?;
@@ -96,7 +97,7 @@ impl FillWatch for RunningFill<'_> {
     }
 
     async fn report(&self, progress: FillProgress) {
-        // A failed send means that the driver has exited, and the node is shutting down.
+        // Ignore a failed send, which means that the sidecar is shutting down.
         let _ = self.events.send(Event::Filling(self.id, progress)).await;
     }
 }

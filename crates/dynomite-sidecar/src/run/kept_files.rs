@@ -1,5 +1,5 @@
-//! Keeps a store's old files for a while, because they may contain writes that are missing from the
-//! copy that replaced them.
+//! Keeps a store's old files for a while after a copy from a donor has replaced them. The old files
+//! may contain writes that the donor does not have.
 //!
 //! Each set of files is stored in `kept-aside/<time>` on the data volume. To read a set, start a
 //! store in a copy of that directory.
@@ -27,8 +27,8 @@ pub(super) fn set_path(site: &Site, now: Timestamp) -> PathBuf {
     directory(site).join(now.strftime(NAME).to_string())
 }
 
-/// Moves the store's files aside, and replaces any older set. Fails if the volume does not have
-/// enough free space for a new copy beside them.
+/// Moves the store's files into `kept-aside`, where they replace any files kept earlier. Fails if
+/// the volume does not have enough free space for a new copy of the data beside them.
 pub(super) fn keep(site: &Site, now: Timestamp) -> Result<(), DiskError> {
     let (aside, store) = (directory(site), site.store_dir());
     let failed = |source| DiskError::Move {
@@ -37,7 +37,8 @@ pub(super) fn keep(site: &Site, now: Timestamp) -> Result<(), DiskError> {
     };
 
     let (own, older) = (bytes_below(&store), bytes_below(&aside));
-    // Twice the size, because an AOF rewrite needs space for two append-only files.
+    // Require twice the size of the files, because an AOF rewrite needs space for two append-only
+    // files.
     let needed = own.saturating_mul(2);
     let free = make_room(site, needed.saturating_sub(older)).map_err(failed)?;
     if free.saturating_add(older) < needed {
@@ -55,22 +56,24 @@ pub(super) fn keep(site: &Site, now: Timestamp) -> Result<(), DiskError> {
         return Err(DiskError::NoRoom { needed, free });
     }
     moved.map_err(failed)?;
-    // Delete the older set only after the move, or a failed move would lose both sets.
+    // Delete the files kept earlier only after the move, because a failed move would otherwise lose
+    // both generations of files.
     let sets = fs::read_dir(&aside).into_iter().flatten().flatten();
     for older in sets.map(|it| it.path()).filter(|it| *it != set) {
         if let Err(error) = remove(&older) {
             tracing::error!(path = %older.display(), %error, "cannot remove kept files");
         }
     }
-    // Do not report this as a failure: a retry would replace the kept set with an empty directory.
+    // Only log an error here. A reported failure would cause a retry, which would replace the kept
+    // files with an empty directory.
     if let Err(error) = fs::create_dir_all(&store) {
         tracing::error!(path = %store.display(), %error, "cannot create the store's directory");
     }
     Ok(())
 }
 
-/// Removes the kept files after a newer backup of this node, when they are too old, or when the
-/// store's disk is full.
+/// Deletes the store's old files that were kept aside. That happens after a newer backup of this
+/// node, when the files are too old, or when the store's disk is full.
 pub(super) fn release(site: &Site, report: &NodeReport) {
     let aside = directory(site);
     let Some(since) = kept_since(&aside) else {
@@ -97,7 +100,7 @@ pub(super) fn release(site: &Site, report: &NodeReport) {
     }
 }
 
-/// When the newest set was moved aside.
+/// When the store's files were last moved aside.
 fn kept_since(aside: &Path) -> Option<Timestamp> {
     let times = fs::read_dir(aside).ok()?.flatten().filter_map(|set| {
         let text = set.file_name().to_str()?.replace('Z', "+0000");

@@ -1,11 +1,13 @@
-//! `dynomite-sidecar run`: starts the driver and the servers of one node.
+//! Implements `dynomite-sidecar run`, which starts the main loop and the servers of a node's
+//! sidecar.
 //!
-//! - [`driver`] runs the lifecycle. Its tasks are [`store_task`], [`engine_task`], [`donor_task`],
-//!   [`start_task`], [`volume_task`] and [`disk_task`]; [`tasks`] and [`check_timer`] have what they share.
-//! - [`fill_watch`]: the key-by-key copy for a store without a replication stream.
-//! - [`disk`], [`access_file`], [`ballast`], [`kept_files`],
-//!   [`unloadable_files`], [`unreadable_record`]: the files that the driver writes and moves.
-//! - [`desired_file`]: the desired document of a node without an operator.
+//! - [`driver`] is the main loop, and runs the node's state machine. Its tasks are [`store_task`],
+//!   [`engine_task`], [`donor_task`], [`start_task`], [`volume_task`] and [`disk_task`]. [`tasks`]
+//!   and [`check_timer`] have what they share.
+//! - [`fill_watch`] runs the key-by-key copy for a store without a replication stream.
+//! - [`disk`], [`access_file`], [`ballast`], [`kept_files`], [`unloadable_files`] and
+//!   [`unreadable_record`] write and move the node's files.
+//! - [`desired_file`] reads the configuration of a node that runs without an operator.
 
 mod access_file;
 mod ballast;
@@ -53,29 +55,30 @@ use crate::{comparison, http, plain_port, secure_port, snapshot, tunnel};
 pub struct Arguments {
     #[command(flatten)]
     pod: PodArguments,
-    /// Read the desired document from this file (JSON or YAML) and watch it for changes, for a node
-    /// without an operator
+    /// Read the node's configuration (the desired document) from this file (JSON or YAML) and watch
+    /// it for changes, for a node without an operator
     #[arg(long)]
     desired: Option<PathBuf>,
     #[command(flatten)]
     ports: Ports,
-    /// Set by the launcher: standard input is the plain port's listener, and standard output is the
-    /// heartbeat socket
+    /// Set by the supervisor process (`launch`): standard input is the listener of the plain HTTP
+    /// port, and standard output is the heartbeat socket
     #[arg(long, hide = true)]
     beneath_launcher: bool,
-    /// Set by the launcher: the previous sidecar process was OOM-killed
+    /// Set by the supervisor process (`launch`): the previous sidecar process was OOM-killed
     #[arg(long, hide = true)]
     after_out_of_memory: bool,
 }
 
-/// Parses the arguments of `run` without the subcommand, as the launcher passes them on.
+/// A parser for the arguments of `run` without the subcommand, as the supervisor process passes
+/// them on.
 #[derive(Debug, Parser)]
 struct Alone {
     #[command(flatten)]
     arguments: Arguments,
 }
 
-/// The address and number of the plain port that these arguments of `run` select.
+/// The address of the sidecar's plain HTTP port, according to these arguments of `run`.
 pub fn plain_port(args: &[OsString]) -> anyhow::Result<SocketAddr> {
     let words = std::iter::once(OsStr::new("run")).chain(args.iter().map(OsString::as_os_str));
     let site = Alone::try_parse_from(words)?.arguments.site();
@@ -177,7 +180,7 @@ fn ended_early(what: &str, ended: anyhow::Result<()>) -> anyhow::Result<ExitCode
     anyhow::bail!("{what} stopped unexpectedly")
 }
 
-/// Forwards SIGTERM and SIGINT to the driver.
+/// Forwards SIGTERM and SIGINT to the sidecar's main loop.
 async fn pass_on_signals(mut signals: EndSignals, inputs: mpsc::Sender<Input>) {
     loop {
         signals.next().await;

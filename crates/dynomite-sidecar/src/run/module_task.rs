@@ -1,4 +1,5 @@
-//! The task that searches the store for keys of the modules that are about to be removed.
+//! Runs the task that searches the store for keys that need a Redis module which is about to be
+//! removed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +24,8 @@ fn leaving(view: &SidecarView) -> Modules {
         .map_or(Modules::NONE, |it| it.leaving_modules)
 }
 
-/// Repeats the search until the driver exits. A failed search reports nothing.
+/// Repeats the search while a module's removal is pending, until the sidecar's main loop exits. A
+/// failed search reports nothing.
 pub(super) async fn attend(
     site: Arc<Site>,
     mut view: watch::Receiver<SidecarView>,

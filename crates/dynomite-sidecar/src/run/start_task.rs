@@ -1,5 +1,5 @@
-//! The task that repairs the store's files before each start, which takes too long for the driver's
-//! thread.
+//! Runs the task that checks and repairs the store's files before each start of the store. This
+//! work takes too long for the sidecar's main loop.
 
 use std::fs::File;
 use std::sync::Arc;
@@ -15,11 +15,13 @@ use crate::store;
 
 pub(super) enum LaunchRequest {
     Start(Arc<NodeDesired>),
-    /// A stop goes through the same queue, so that it cannot overtake a start.
+    /// Stop the store, with this grace period. A stop goes through the same queue as a start, so
+    /// that it cannot overtake the start.
     Stop(Duration),
 }
 
-/// Forwards the requests to the store's launcher, until the driver exits.
+/// Forwards start and stop requests to the store's supervisor process (the launcher). Repairs the
+/// store's files before a start. Returns when the sidecar's main loop exits.
 pub async fn attend(
     site: Arc<Site>,
     launcher: LauncherClient,
@@ -32,13 +34,14 @@ pub async fn attend(
             let (site, desired) = (Arc::clone(&site), Arc::clone(desired));
             let mended = tokio::task::spawn_blocking(move || mend(&site, &desired)).await;
             for event in mended.unwrap_or_default() {
-                // A failed send means that the driver has exited, and the outer loop then ends.
+                // Ignore a failed send. It means that the main loop has exited, and the outer loop
+                // here then ends too.
                 let _ = events.send(event).await;
             }
             repeated = requests.len();
         }
-        // Requests that were queued during the repair need no second repair, because no store has
-        // run since.
+        // Forward the requests that were queued while the files were being repaired. They need no
+        // second repair, because no store has run since.
         let waiting = std::iter::from_fn(|| requests.try_recv().ok()).take(repeated);
         for request in std::iter::once(first).chain(waiting) {
             match request {
@@ -49,14 +52,14 @@ pub async fn attend(
     }
 }
 
-/// Repairs the store's files, and returns the events that the lifecycle must get before the store
-/// starts.
+/// Repairs the store's files, and returns the events that the node's state machine must get before
+/// the store starts.
 fn mend(site: &Site, desired: &NodeDesired) -> Vec<Event> {
     let store = store::of(desired.store.kind);
     let mended = store.mend_files(site, desired).and_then(|unmended| {
         if desired.log.is_durable {
-            // Sync the data directory, because the subdirectories for the store and for the node's
-            // record may be newly created.
+            // Sync the data directory, because the subdirectories for the store's files and the
+            // node's state may be newly created.
             File::open(&site.data_dir)?.sync_all()?;
         }
         Ok(unmended)
@@ -64,8 +67,8 @@ fn mend(site: &Site, desired: &NodeDesired) -> Vec<Event> {
     let unmended = mended.inspect_err(|error| {
         tracing::warn!(%error, "cannot prepare the store's files: check the data volume");
     });
-    // The store is about to load these files. So report any flaw as loaded, even if the marker for
-    // that could not be written to the volume.
+    // Report any known damage in the files as `Loaded`, because the store is about to load them.
+    // The marker file that says so may be missing, if it could not be written to the volume.
     let flaw = store
         .flaw(site)
         .unwrap_or_default()

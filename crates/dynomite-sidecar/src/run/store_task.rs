@@ -1,4 +1,4 @@
-//! The task that polls the store and sends it commands.
+//! Runs the task that polls the store and sends commands to it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::driver_channels::SidecarView;
 use crate::site::Site;
 use crate::store::{StoreClient, StoreCommand};
 
-/// Polls the store and carries out commands, until the driver exits.
+/// Polls the store and carries out commands, until the sidecar's main loop exits.
 pub async fn attend(
     site: Arc<Site>,
     gate: Arc<Gate>,
@@ -57,8 +57,8 @@ impl StoreTask {
         let client = self.client();
         let check = async {
             match client.observe().await {
-                // Ignore the client's own timeout, and wait for the check timer, which can tell a
-                // busy store from a hung store.
+                // Ignore the client's own timeout, and wait for `timer` instead, because `timer`
+                // can tell a busy store from a hung store.
                 StoreObservation::Slow => std::future::pending().await,
                 StoreObservation::Facts(mut seen) if reads_position && !seen.facts.loading => {
                     seen.applied_position = client.applied_position().await;
@@ -73,7 +73,8 @@ impl StoreTask {
             Err(Timeout::Idle) => StoreObservation::Slow,
         };
         if !matches!(seen, StoreObservation::Facts(_)) {
-            // A late reply must not be taken for the reply to the next command.
+            // Drop the connection, so that a late reply is not taken for the reply to the next
+            // command.
             self.client = None;
         }
         seen
@@ -83,9 +84,9 @@ impl StoreTask {
         self.client().obey(id, command).await
     }
 
-    /// The store's client, created on first use. The kind of store is unknown until the first
-    /// desired document arrives. But no store answers before then, and a client is dropped after
-    /// each failed check, so a client of the wrong kind is never kept.
+    /// The store's client, created on first use. The kind of store is unknown until the node has
+    /// its first configuration, so an early client may be of the wrong kind. That is harmless: no
+    /// store answers before then, and the client is dropped after each failed check.
     fn client(&mut self) -> &mut dyn StoreClient {
         let new = || {
             self.view

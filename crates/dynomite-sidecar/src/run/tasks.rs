@@ -1,5 +1,5 @@
-//! Shared by the tasks for the store, the engine and the donor: their polling interval and their
-//! queue of commands.
+//! Defines the polling timer and the command queue that the sidecar's tasks for the store, the
+//! engine and the donor use.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ pub(super) struct Pace {
     pub(super) interval: Duration,
     /// Timeout for one answer.
     pub(super) timeout: Duration,
-    /// The request for the engine's client port, if that is checked too.
+    /// The `PING` to send to the engine's client port, if that port is checked too.
     pub(super) client_port: Option<Ping>,
 }
 
@@ -54,7 +54,7 @@ impl<T> Inbox<T> {
     pub(super) async fn turn(&mut self) -> TaskAction<T> {
         loop {
             let interval = self.pace.borrow_and_update().interval;
-            // A shorter interval takes effect at once.
+            // Move the next poll forward if the interval has become shorter.
             self.next = self.next.min(rhythm::next(interval));
             tokio::select! {
                 biased;

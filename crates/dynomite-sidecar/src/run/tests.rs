@@ -1,4 +1,4 @@
-//! The driver against a fake pod that speaks the real protocols.
+//! Tests the sidecar's main loop (the driver) against a fake pod that speaks the real protocols.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ use crate::snapshot::SnapshotService;
 /// A timeout that is longer than any step takes, even on a busy machine.
 const TEST_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// A node with a running driver.
+/// A node under test, whose sidecar's main loop is running.
 struct DrivenNode {
     view: watch::Receiver<SidecarView>,
     inputs: mpsc::Sender<Input>,
@@ -101,7 +101,8 @@ fn bootstrap() -> NodeDesired {
     }
 }
 
-/// As [`bootstrap`], with a donor that has a sidecar. Call it before the node starts.
+/// Returns the configuration of [`bootstrap`], with a donor whose sidecar is running, and that
+/// sidecar. Call this before the node starts.
 fn with_donor(site: &Site) -> (Node, NodeDesired) {
     let sidecar = Node::new();
     sidecar.certify(&site.tls_dir);
@@ -113,15 +114,16 @@ fn with_donor(site: &Site) -> (Node, NodeDesired) {
     (sidecar, desired)
 }
 
-/// The donor's report decides whether this node's files must be kept aside before the copy replaces
-/// them.
+/// Tests that a copy needs the donor's status report. The report decides whether this node must
+/// keep its old files before the copy replaces them.
 #[tokio::test]
 async fn no_copy_begins_without_the_donors_report() {
     let directory = tempfile::tempdir().expect("a directory");
     let mut site = site_in(directory.path());
     let fakes = Fakes::start(&mut site).await;
     let mut node = DrivenNode::start(&site);
-    // The donor's store answers, but without a certificate its sidecar cannot be asked.
+    // Give the node no certificate. The donor's store then answers, but the donor's sidecar cannot
+    // be asked for its report.
     node.desire(&fixture::desired()).await.expect("is taken");
     let refused = |view: &SidecarView| view.report.message.contains("report could not be read");
     let decided = |view: &SidecarView| refused(view) || view.ready;
@@ -140,7 +142,8 @@ async fn no_copy_begins_until_the_socket_is_withdrawn() {
     let mut node = DrivenNode::start(&site);
     node.desire(&desired).await.expect("is taken");
     let view = node.until("ready", |view| view.ready).await;
-    // Make the withdrawal of the store's socket fail: a socket cannot be renamed onto a directory.
+    // Keep the sidecar from moving the store's socket to its private path, away from the engine. A
+    // socket cannot be renamed onto a directory.
     std::fs::create_dir(site.store_private_socket()).expect("the path is free");
     (desired.generation, desired.grant) = (2, None);
     desired.distrust = Some(Distrust {
@@ -174,7 +177,8 @@ async fn a_waiting_node_polls_slowly_and_starts_without_delay() {
     let mut node = DrivenNode::start(&site);
     let mut desired = fixture::desired();
     desired.donors.clear();
-    // With this interval, the test times out if any step waits for a regular health check.
+    // Use a very long interval, so that the test times out if any step waits for a regular health
+    // check.
     desired.health.interval_ms = 3_600_000;
     node.desire(&desired).await.expect("is taken");
     let waits = |view: &SidecarView| view.report.awaiting.is_some() && view.report.engine.is_some();
@@ -213,7 +217,7 @@ async fn a_node_lives() {
     assert_eq!(view.report.proof.kind, ProofKind::Bootstrap);
     assert_eq!(view.store_socket, site.store_socket());
 
-    // Live settings reach the store.
+    // A setting that can change at run time must reach the running store.
     let mut desired = desired;
     desired.generation = 2;
     desired.store.max_memory_bytes = 1 << 20;
@@ -223,14 +227,14 @@ async fn a_node_lives() {
     })
     .await;
 
-    // A restarted sidecar takes over the node in its previous state.
+    // Crash and restart the sidecar. The node must continue in its previous state.
     node.crash().await;
     let mut node = DrivenNode::start(&site);
     let view = node.until("ready again", |view| view.ready).await;
     assert_eq!(view.report.proof.kind, ProofKind::Bootstrap);
     assert!(fakes.pod().engine_told.is_empty(), "nobody was disturbed");
 
-    // The store is killed. The node becomes unready at once, and serves again only after it has
+    // Kill the store. The node must become unready at once, and serve again only after it has
     // copied the donor.
     fakes.kill_store();
     let view = node.until("out", |view| !view.ready).await;
@@ -243,14 +247,14 @@ async fn a_node_lives() {
     assert_eq!(view.report.proof.kind, ProofKind::WarmUp);
     assert_eq!(view.report.store.map(|store| store.keys), Some(3));
     let mut told = fakes.pod().engine_told.clone();
-    // On a busy machine a cutover can take too long. It is then undone and retried, so skip such
-    // attempts.
+    // Skip the state changes of failed attempts. On a busy machine, the switch from copying to live
+    // writes can take too long, and is then undone and retried.
     while told.starts_with(&["STANDBY", "WRITES_ONLY", "STANDBY"].map(str::to_owned)) {
         told.drain(..2);
     }
     assert_eq!(told, ["STANDBY", "WRITES_ONLY", "RESUMING", "NORMAL"]);
 
-    // The node leaves the ring, and stops both processes.
+    // On SIGTERM, the node must leave the ring and stop both processes.
     node.inputs
         .send(Input::Terminate)
         .await
@@ -262,7 +266,7 @@ async fn a_node_lives() {
     assert!(!fakes.pod().store_runs && !fakes.pod().engine_runs);
 }
 
-/// The desired document of a single node, as a user would write it by hand.
+/// The configuration (desired document) of a single node, as a user would write it by hand.
 const WRITTEN_BY_HAND: &str = r#"
 cluster: {namespace: "", name: ring, uid: ring}
 clusterGeneration: 1
@@ -307,7 +311,7 @@ async fn a_node_without_an_operator_follows_its_file() {
         fakes.pod().settings.get("maxmemory").map(String::as_str) == Some("1048576")
     })
     .await;
-    // A node's identity cannot change, and a partial file is refused.
+    // The node must refuse a file that changes its identity, and a partial file.
     for (wrong, expected) in [
         (
             document.replace("rack: one", "rack: two"),
@@ -364,7 +368,8 @@ async fn a_process_that_a_person_stopped_stays_stopped_through_a_crash_of_the_si
         answered.await.expect("the driver answers")
     };
     assert!(matches!(tell(&node, ProcessCall::StopEngine).await, Ok(())));
-    // The change was saved before the answer, so an immediate crash loses nothing.
+    // Crash at once. The node must remember the stop, because it saved the change before it
+    // answered.
     node.crash().await;
     let mut node = DrivenNode::start(&site);
     let view = node
@@ -380,7 +385,7 @@ async fn a_process_that_a_person_stopped_stays_stopped_through_a_crash_of_the_si
         Ok(())
     ));
     let view = node.until("ready", |view| view.ready).await;
-    // Other nodes may have accepted writes meanwhile, so the node has warmed up again.
+    // The node must have warmed up again, because other nodes may have accepted writes meanwhile.
     assert_eq!(view.report.proof.kind, ProofKind::WarmUp);
 }
 
@@ -429,12 +434,12 @@ async fn settings_that_the_store_refuses_are_told_apart_and_left_out_of_its_file
     node.driver.abort();
 }
 
-/// A file that blocks every writer until this is dropped.
+/// A file that simulates a stalled disk. It blocks every writer until this value is dropped.
 struct StandsStill(PathBuf);
 
 impl StandsStill {
     fn at(path: PathBuf) -> Self {
-        // Opening a FIFO for writing blocks until a reader opens it.
+        // Use a FIFO, because opening it for writing blocks until a reader opens it.
         let mode = Mode::RUSR | Mode::WUSR;
         rustix::fs::mkfifoat(rustix::fs::CWD, &path, mode).expect("can be made");
         Self(path)
@@ -444,12 +449,13 @@ impl StandsStill {
 impl Drop for StandsStill {
     fn drop(&mut self) {
         let both = rustix::fs::open(&self.0, OFlags::RDWR, Mode::empty());
-        // Keep it open, because the writer may not have arrived yet.
+        // Keep the FIFO open, because the writer may not have arrived yet.
         std::mem::forget(both);
     }
 }
 
-// A driver that waits for the disk blocks its thread, so the test needs a thread of its own.
+// Use several threads, so that the test can still run if the sidecar's main loop wrongly blocks on
+// the disk.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_that_stands_still_hides_no_crash() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -501,8 +507,8 @@ async fn a_store_that_cannot_save_is_read_until_another_takes_writes() {
     };
     let heard = tokio::time::timeout(TEST_TIMEOUT, heard).await;
     heard.expect("the client port is asked");
-    // If the node had gone out of service meanwhile, it would still be unready, waiting for a probe
-    // to notice.
+    // A single check shows that the node never went out of service. Otherwise it would still be
+    // unready, because it would be waiting for a readiness probe to notice.
     let view = node.view.borrow().clone();
     assert!(view.ready && view.donates);
     assert_eq!(view.report.proof.kind, ProofKind::Bootstrap);
@@ -520,8 +526,9 @@ async fn a_store_that_cannot_save_is_read_until_another_takes_writes() {
     node.driver.abort();
 }
 
-/// A cancelled backup or a change of settings can leave a file behind. A store that loaded it later
-/// would serve stale data.
+/// Tests that the sidecar removes old data files before it starts a store without persistence. A
+/// cancelled backup or a change of settings can leave such a file behind, and the store would load
+/// stale data from it.
 #[tokio::test]
 async fn a_store_that_writes_no_files_never_finds_old_ones() {
     for (persistence, is_left) in [(Persistence::None, false), (Persistence::Rdb, true)] {
@@ -619,8 +626,8 @@ async fn a_closed_node_stays_closed_until_it_is_told_to_open() {
     };
     let node = DrivenNode::start(&site);
     assert!(node.desire(&document(1, Some(closed))).await.is_ok());
-    // An operator of an older release sends no access settings, and the node keeps its current
-    // settings.
+    // Send no access settings, as an operator of an older release does. The node must keep its
+    // current settings.
     assert!(node.desire(&document(2, None)).await.is_ok());
     assert_eq!(id_for_engine().as_deref(), Some("closed"));
 

@@ -1,5 +1,5 @@
-//! Moves files that the store cannot load aside when the lifecycle commands it. Refuses if too many
-//! sets of such files exist already.
+//! Moves aside files that the store cannot load, when the node's state machine requests it. Refuses
+//! if that has happened too often already.
 
 use std::fs;
 
@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use super::disk::DiskError;
 use crate::site::Site;
 
-/// The maximum number of sets of unloadable files. They are never deleted automatically, so an
+/// How many directories of unloadable files may exist. They are never deleted automatically, so an
 /// administrator must investigate a volume that corrupts files repeatedly.
 const SETS_ASIDE: usize = 3;
 

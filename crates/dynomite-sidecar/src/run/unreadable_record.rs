@@ -1,5 +1,5 @@
-//! A node that cannot read its saved state record starts with a new record, and keeps a set of its
-//! store's files.
+//! Loads the node record, the file with the node's saved state. If that file is unreadable, the
+//! node starts with an empty record, and preserves its store's files.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -11,9 +11,9 @@ use super::disk::{load, record_path};
 use super::kept_files::set_path;
 use crate::site::Site;
 
-/// Loads the saved record. A new node gets the default record, and so does a node whose record is
-/// unreadable. In that case it is unknown whether the store's files hold unreplicated writes, so
-/// the files are kept aside.
+/// Loads the node's saved state. A new node gets the default state, and so does a node whose state
+/// file is unreadable. In that case it is unknown whether the store's files hold unreplicated
+/// writes, so these files are preserved.
 pub(super) fn load_record(site: &Site, now: Timestamp) -> Record {
     let path = record_path(site);
     let record = load(&path);
@@ -28,9 +28,9 @@ pub(super) fn load_record(site: &Site, now: Timestamp) -> Record {
     record.unwrap_or_default()
 }
 
-/// Keeps the store's files by hard-linking them, while the store continues to use them. A copy or a
-/// restore replaces files instead of overwriting them, so the links keep the old data. Until then,
-/// the linked files still receive the store's appended writes.
+/// Preserves the store's files by hard-linking them, while the store continues to use them. A
+/// warm-up or a restore replaces files instead of overwriting them, so the links keep the old data.
+/// Until then, the linked files still receive the store's appended writes.
 fn keep_links(site: &Site, now: Timestamp) -> io::Result<PathBuf> {
     let set = set_path(site, now);
     link_all(&site.store_dir(), &set).map(|()| set)

@@ -1,4 +1,4 @@
-//! The tasks that monitor the data volume, and sync and trim the store's files.
+//! Runs the tasks that monitor the data volume, and that sync and trim the store's files.
 
 use std::io::{self, ErrorKind};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,7 +19,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// A volume counts as failing if an operation on it has not returned after this long.
 const VOLUME_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The tasks that use the volume.
+/// One of the three tasks that use the data volume. They save the node's state, maintain the
+/// store's files, and measure the volume.
 #[derive(Clone, Copy)]
 pub(super) enum Writer {
     Record,
@@ -27,13 +28,14 @@ pub(super) enum Writer {
     Watch,
 }
 
-/// The error of each task's last use of the volume.
+/// For each task that uses the data volume, the error of its last operation, if that failed.
 #[derive(Default)]
 pub(super) struct Writes(Mutex<[Option<String>; 3]>);
 
 impl Writes {
-    /// Records the outcome of a task's use of the volume. A full disk does not count as a failure
-    /// of the volume. Nor does a missing directory, which may just be being moved.
+    /// Records the outcome of a task's operation on the volume. A full disk does not count as a
+    /// failure of the volume. Nor does a missing directory, because the sidecar may just be moving
+    /// it.
     pub(super) fn note(&self, writer: Writer, error: Option<&io::Error>) {
         let excused = [
             ErrorKind::StorageFull,
@@ -50,8 +52,8 @@ impl Writes {
         errors.iter().flatten().next().cloned().map_or(Ok(()), Err)
     }
 
-    /// Runs `work` on a blocking thread, and records its outcome. While the work hangs, that is
-    /// recorded as a failure.
+    /// Runs `work` on a blocking thread, and records its outcome. If the work hangs, the volume
+    /// counts as failing until the work returns.
     pub(super) async fn carry_out<T: Send + 'static>(
         &self,
         writer: Writer,
@@ -70,17 +72,17 @@ impl Writes {
     }
 }
 
-/// Reports the volume's usage and failures until the driver exits.
+/// Reports the volume's usage and failures to the sidecar's main loop, until that loop exits.
 pub async fn attend(
     site: Arc<Site>,
     mut view: watch::Receiver<SidecarView>,
     writes: Arc<Writes>,
     events: mpsc::Sender<Event>,
 ) {
-    // Failed sends are ignored, because both loops end when the driver exits.
+    // Ignore failed sends, because the two loops below end when the main loop exits.
     let measure = async {
-        // Measure as soon as the desired document arrives, so that the ballast file exists before
-        // the node serves.
+        // Measure as soon as the node has its configuration. The first measurement creates the file
+        // that reserves emergency space (the ballast), which should exist before the node serves.
         let _ = view.wait_for(|it| it.desired.is_some()).await;
         let mut last = None;
         while !events.is_closed() {
@@ -122,7 +124,8 @@ fn look(site: &Site, store: &dyn Store, saves: bool) -> io::Result<(VolumeUse, E
     Ok((used, Event::Flaw(store.flaw(site)?)))
 }
 
-/// Runs the store's periodic file maintenance (syncing and trimming) until the driver exits.
+/// Runs the store's periodic file maintenance (syncing and trimming) until the sidecar's main loop
+/// exits.
 pub(super) async fn keep_up(
     site: Arc<Site>,
     mut view: watch::Receiver<SidecarView>,

@@ -1,9 +1,9 @@
-//! Dynomite-manager's REST calls that start and stop processes, and its calls `backup`,
-//! `takesnapshot` and `restore`. The sidecar lists the last three in its report, and the operator
-//! answers them.
+//! Handles the admin REST calls that are compatible with Netflix's sidecar, Dynomite-manager. Some
+//! calls start and stop processes. The calls `backup`, `takesnapshot` and `restore` need the
+//! operator: the sidecar lists them in its status report, and the operator answers them.
 //!
-//! These three exist only in memory, and only while their caller waits. A caller that disconnects
-//! cancels its call, so that the operator does not act on it later.
+//! These three calls are kept only in memory, and only while their caller waits. A caller that
+//! disconnects cancels its call, so that the operator does not act on it later.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -24,12 +24,12 @@ use crate::http::{self, Answer, Handled, failure, refusal};
 /// seconds, and creates the backup or restore resource before it answers.
 const OPERATOR_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The longest parameter value, in bytes. The operator would not read more.
+/// The longest value of a query parameter, in bytes. The operator would not read more.
 const VALUE_LIMIT: usize = 300;
 
 const DAY_END: (i8, i8, i8) = (23, 59, 59);
 
-/// The pending calls; clones share them.
+/// The backup and restore calls that wait for the operator's answer. All clones share the list.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Calls {
     waiting: Arc<Mutex<Waiting>>,
@@ -41,7 +41,8 @@ struct Waiting {
     calls: Vec<(Call, oneshot::Sender<CallOutcome>)>,
 }
 
-/// A pending call. Dropping it cancels the call.
+/// A backup or restore call that waits for the operator's answer. Dropping this value cancels the
+/// call.
 #[derive(Debug)]
 pub(super) struct PendingCall {
     id: String,
@@ -54,7 +55,8 @@ impl Calls {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Registers a call; `None` if too many are pending.
+    /// Registers a backup or restore call for the operator to answer. Returns `None` if too many
+    /// calls are pending.
     pub(super) fn ask(
         &self,
         node: &str,
@@ -67,7 +69,7 @@ impl Calls {
             return None;
         }
         waiting.count += 1;
-        // The time keeps ids unique across restarts of the sidecar.
+        // Include the time, so that ids stay unique across restarts of the sidecar.
         let id = format!("{node}/{at}/{}", waiting.count);
         let (sender, answer) = oneshot::channel();
         let call = Call {
@@ -84,13 +86,13 @@ impl Calls {
         })
     }
 
-    /// Passes an answer to its caller. An answer to a finished call is ignored.
+    /// Passes the operator's answer to the waiting caller. An answer to a finished call is ignored.
     pub(super) fn answer(&self, answer: CallAnswer) {
         let mut waiting = self.lock();
         let place = waiting.calls.iter().position(|(c, _)| c.id == answer.id);
         if let Some(place) = place {
             let (_, caller) = waiting.calls.swap_remove(place);
-            // The caller may have just disconnected.
+            // Ignore an error, because the caller may have just disconnected.
             let _ = caller.send(answer.outcome);
         }
     }
@@ -128,7 +130,8 @@ pub(super) enum ParameterError {
     Value(String),
 }
 
-/// Parses a call from its lower-case name and its query; `None` for an unknown name.
+/// Parses a backup or restore call from its lower-case name and its query string. Returns `None`
+/// for an unknown name.
 pub(super) fn request(name: &str, query: &str) -> Option<Result<CallRequest, ParameterError>> {
     match name {
         "backup" | "takesnapshot" => Some(backup(query)),
@@ -153,7 +156,8 @@ fn restore(query: &str) -> Result<CallRequest, ParameterError> {
     Ok(CallRequest::Restore { from })
 }
 
-/// The end of a day in UTC. A restore by date uses the last backup of that day.
+/// The last second of the given day in UTC. A restore by date uses this time to find the last
+/// backup of that day.
 fn end_of(date: &str) -> Result<String, ParameterError> {
     let (hour, minute, second) = DAY_END;
     let day = Date::strptime("%Y%m%d", date).or_else(|_| date.parse());
@@ -162,7 +166,8 @@ fn end_of(date: &str) -> Result<String, ParameterError> {
     Ok(format!("{}Z", end.strftime("%Y-%m-%dT%H:%M:%S")))
 }
 
-/// The values of these parameters. Repeated and unknown parameters are errors.
+/// Extracts the values of the named parameters from a query string. Repeated and unknown parameters
+/// are errors.
 fn parameters<const N: usize>(
     query: &str,
     names: [&str; N],
@@ -229,7 +234,8 @@ impl SecureServer {
                 let follow = format!(
                     "kubectl -n {namespace} wait {kind}/{name} --for=condition=Finished --timeout=1h"
                 );
-                // Callers of the manager's API read only the first element.
+                // Put "ok" first, because scripts written for Netflix's sidecar read only the first
+                // element.
                 http::json(StatusCode::OK, &["ok".to_owned(), what, follow])
             }
             Some(CallOutcome::Refused { why }) => failure(

@@ -1,9 +1,10 @@
-//! Whether a peer may copy this node, and when its running copy is cut off.
+//! Decides whether a peer may copy this node's data, and when a running copy must be cut off.
 //!
-//! All nodes of a cluster share one certificate, so it does not identify the peer. A peer may copy
-//! only if the desired document lists it as a replica, and if the node at that address confirms
-//! that it copies this node now. Neither check needs the operator. The second check repeats while
-//! the stream is open, so the permission ends with the warm-up.
+//! All nodes of a cluster share one certificate, so the certificate does not identify the peer. Two
+//! checks do that. This node's configuration must list the peer as a replica. And the node at the
+//! listed address must confirm that it is copying this node now. Neither check needs the operator.
+//! The second check repeats while the replication stream is open, so the permission ends with the
+//! warm-up.
 //!
 //! A linked datacenter is entitled to all data, so its permission lasts as long as the link exists.
 
@@ -25,26 +26,27 @@ use crate::peer_client::{PeerClient, PeerError};
 /// so more copies would only slow each other down.
 pub(super) const COPIES: usize = 4;
 
-/// A copy of files (Kvrocks) uses up to four streams, and the preceding stream may still be open.
-/// For a store that forks (Redis), the single stream of a copy counts as this many streams.
+/// How many replication streams each copy may use. A copy of files (Kvrocks) uses up to four
+/// streams, and the preceding stream may still be open. For a store that forks (Redis), the single
+/// stream of a copy counts as this many streams.
 pub(super) const STREAMS_PER_COPY: u32 = 5;
 
-/// A stream is closed after the peer was unreachable in this many consecutive checks. One failure
-/// is not enough, because the peer's sidecar may only be restarting.
+/// A peer's replication stream is closed after the peer was unreachable in this many consecutive
+/// checks. One failure is not enough, because the peer's sidecar may only be restarting.
 const SILENCES: u32 = 3;
 
-/// How often a copying peer must confirm that it still copies.
+/// How often a peer that copies this node must confirm that it is still copying.
 pub(super) const CONFIRM_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A handle for one open stream, holding the peer's name. The stream counts as open until the
-/// handle is dropped.
+/// A handle for one open replication stream, holding the peer's name. The stream counts as open
+/// until the handle is dropped.
 pub(super) type OpenStream = Arc<str>;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct OpenStreams(Arc<Mutex<Vec<Weak<str>>>>);
 
 impl OpenStreams {
-    /// Whether a peer has an open stream, which means that its copy has begun.
+    /// Whether a peer has an open replication stream, which means that its copy has begun.
     pub(super) fn has(&self, name: &str) -> bool {
         let open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         open.iter().filter_map(Weak::upgrade).any(|it| *it == *name)
@@ -63,7 +65,8 @@ fn replica(desired: &NodeDesired, name: &str) -> Option<Donor> {
     if let Some(known) = desired.donors.iter().find(|donor| donor.name == name) {
         return Some(known.clone());
     }
-    // A replica that has missed writes is not listed as a donor, but it is still a peer.
+    // Also look among the peers, because the list of donors leaves out replicas that have missed
+    // writes.
     let own = &desired.node;
     let peer = desired.peers.iter().find(|peer| {
         let label = peer.host.split('.').next();
@@ -148,8 +151,8 @@ async fn until_over(
 }
 
 impl SecureServer {
-    /// Copies bytes both ways until one end closes, this node loses its proof, or the peer's
-    /// warm-up ends.
+    /// Relays a replication stream between this node's store and a peer. Stops when one end closes,
+    /// this node loses its proof, or the peer's warm-up ends.
     pub(super) async fn donate(
         self,
         upgrade: OnUpgrade,

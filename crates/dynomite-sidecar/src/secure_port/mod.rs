@@ -1,14 +1,15 @@
-//! The mutual-TLS port: the desired document, the report, and copies of the store.
+//! Serves the sidecar's mutual-TLS port. Here the operator sends the node's configuration and reads
+//! its status report, and peers copy the store.
 //!
 //! | request | who | answer |
 //! |---|---|---|
 //! | `PUT /v1/desired` | operator | 200 with the report; 409 with the report and why |
 //! | `GET /v1/report` | operator, node | 200 with the report |
-//! | `GET /v1/cut` | node | 200 with a cutover point for a warm-up; 409 and why; 501 if the engine does not number writes |
-//! | `GET /v1/ring` | operator, node | 200 with the addresses in the engine's ring map |
-//! | `GET /v1/received` | operator, node | 200 with the numbered writes that the engine has received |
+//! | `GET /v1/cut` | node | 200 with an offset at which a warm-up can stop copying; 409 and why; 501 if the engine does not number writes |
+//! | `GET /v1/ring` | operator, node | 200 with the addresses of the nodes that the engine knows |
+//! | `GET /v1/received` | operator, node | 200 with the sequence numbers of the writes that the engine has received |
 //! | `PUT /v1/credentials` | operator | 200 with the report; the credentials are held in memory |
-//! | `POST /v1/compare` | node | 200 with the replica's votes on some keys, or one value; 409 and why |
+//! | `POST /v1/compare` | node | 200 with the digests of some keys' values, or one value; 409 and why |
 //! | `POST /v1/bucket` | operator | 200 with the result of a request to object storage |
 //! | `GET /v1/replication`, `Upgrade: dynomite-replication` | node | 101, then the store's own bytes; 409 and why |
 //! | `GET /v1/channel`, `Upgrade: dynomite-channel` | remote node | 101, then the engine's bytes, compressed |
@@ -18,8 +19,9 @@
 //! identifies a node. A request for a copy therefore has headers with the caller's name, token and
 //! cluster, and with the intended donor. The donor then checks back with the caller ([`copies`]).
 //!
-//! A node of a linked datacenter presents a certificate from its own CA. Besides a channel, it may
-//! request a copy, a cutover point, and a report that contains only the proof.
+//! A node of a linked datacenter presents a certificate from its own CA. It may open a replication
+//! connection (`/v1/channel`). It may also request a copy, the offset at which to stop copying, and
+//! a report that contains only the proof.
 //!
 //! [`routes`] defines who may call which path, and [`handlers`] answers the requests.
 
@@ -47,7 +49,7 @@ use crate::tunnel::Traffic;
 
 use handlers::SecureServer;
 
-/// The services that answer requests without the driver or the engine.
+/// The services that answer requests without the sidecar's main loop or the engine.
 #[derive(Clone, Debug)]
 pub struct Backends {
     pub snapshots: Arc<SnapshotService>,
@@ -59,11 +61,11 @@ pub struct Backends {
 struct Addresses {
     /// The engine's REST port.
     admin: SocketAddr,
-    /// The engine's address for channels from other datacenters.
+    /// The address at which the engine accepts replication connections from other datacenters.
     feed: SocketAddr,
     /// The mutual-TLS port of the other nodes.
     peers_port: u16,
-    /// The directory for a donor's temporary files.
+    /// The directory for temporary files while a peer copies this node.
     scratch: PathBuf,
 }
 

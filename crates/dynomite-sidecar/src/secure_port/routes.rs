@@ -1,4 +1,5 @@
-//! The paths of the mutual-TLS port, which certificate may call each, and which calls are logged.
+//! Defines the paths of the mutual-TLS port, which certificate may call each path, and which calls
+//! are logged.
 
 use std::net::SocketAddr;
 
@@ -23,14 +24,15 @@ pub(super) enum SecureRoute {
     Ring,
     Received,
     ProcessCall(ProcessCall),
-    /// A call that the operator answers.
+    /// A request for a backup or a restore, which the sidecar passes on to the operator.
     BackupCall(Result<CallRequest, ParameterError>),
     Answer,
     Credentials,
     Bucket,
 }
 
-/// Dynomite-manager's calls that stop and start processes, in lower case.
+/// The admin calls that stop and start processes, in lower case. The names are those of Netflix's
+/// sidecar, Dynomite-manager.
 const WORDS: [(&str, ProcessCall); 4] = [
     ("start", ProcessCall::StartEngine),
     ("stop", ProcessCall::StopEngine),
@@ -56,7 +58,8 @@ impl SecureRoute {
         }
     }
 
-    /// Dynomite-manager ignored the case of paths, and accepted GET for every call.
+    /// Finds the route for an admin call. Ignores the case of the path, as Netflix's sidecar
+    /// (Dynomite-manager) did. That sidecar also accepted GET for every call.
     fn manager_route(path: &str, query: &str) -> Option<Self> {
         let path = path.to_ascii_lowercase();
         let name = path.strip_prefix(&PREFIX_ADMIN.to_ascii_lowercase())?;
@@ -111,8 +114,8 @@ pub(super) fn log_call(
     status: u16,
 ) {
     if (method == Method::GET || path == PATH_COMPARE) && status == 200 {
-        // Too frequent for the info level: the operator polls every few seconds, a comparison more
-        // often.
+        // Log at debug level, because these requests are frequent. The operator polls every few
+        // seconds, and a comparison of replicas sends requests even more often.
         tracing::debug!(%identity, %from, %method, path, status, "answered a request");
     } else {
         tracing::info!(%identity, %from, %method, path, status, "answered a request");

@@ -1,5 +1,6 @@
-//! Archives the log to the bucket, in rounds of uploads, while the operator orders that.
-//! [`ArchiveDuty`] decides what happens after each round.
+//! Uploads the token's log of writes to a bucket, for point-in-time recovery, while the operator
+//! requests that. The uploads run in *rounds*: each round uploads the writes that are new since the
+//! last round. [`ArchiveDuty`] decides what happens after each round.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,18 +24,21 @@ use super::other_archivers::{OtherArchivers, groups};
 use crate::driver_channels::SidecarView;
 use crate::job_failure::JobFailure;
 
-/// A round starts early once this many bytes are waiting for upload.
+/// The next upload starts early once this many bytes are waiting.
 const EARLY_BYTES: u64 = 16 << 20;
-/// Interval between two checks of the backlog's size.
+/// Interval between two checks of the size of the replication backlog, which holds the writes to
+/// upload.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Timeout for the final upload, when the pod shuts down or the operator orders another archive.
+/// Timeout for the final upload, when the pod shuts down or the operator switches to another
+/// archive.
 const LAST_ROUND_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Extra time for the final upload when the order to archive is withdrawn. After a switchover of
-/// the home datacenter, no other ring would archive this ring's last writes.
+/// Extra time for the final upload when the operator stops the archiving. After a switchover of the
+/// home datacenter, no other ring would archive this ring's last writes.
 const SWITCHOVER_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
-/// Starts the archiver. Once the driver has exited, the returned future waits for the final upload.
+/// Starts the task that uploads the log of writes. Await the returned future after the sidecar's
+/// main loop has exited, to wait for the final upload.
 pub(crate) fn archive(
     snapshots: &Arc<SnapshotService>,
     view: watch::Receiver<SidecarView>,
@@ -55,8 +59,9 @@ pub(super) fn order_facts(view: &SidecarView) -> Option<&OrderFacts> {
     view.report.engine.as_ref()?.order.as_ref()
 }
 
-/// What this node is to archive, and in which role. A change of the assignment cancels the current
-/// round, which may be stuck on a bucket that is not wanted any more.
+/// The operator's request to archive the log of writes, and this node's role in that. When the
+/// assignment changes, the current upload is cancelled, because it may be stuck on a bucket that is
+/// not wanted any more.
 struct Assignment {
     order: ArchiveOrder,
     role: ArchiveRole,
@@ -97,8 +102,8 @@ struct Archiver {
     backlog: Backlog,
     writer: Option<ChainWriter>,
     others: OtherArchivers,
-    /// The store's release. It is cached because the store has already exited when the final round
-    /// runs.
+    /// The store's vendor and version. They are cached because the store has already exited when
+    /// the final upload runs.
     release: Option<Release>,
 }
 
@@ -149,11 +154,12 @@ impl Archiver {
         }
     }
 
-    /// Runs rounds for this assignment until the future is dropped. Never returns.
+    /// Uploads new writes at the requested interval, until the future is dropped. Never returns.
     async fn serve(&mut self, task: &Assignment) {
         let interval = Duration::from_secs(task.order.interval_seconds.max(1).into());
         let (mut duty, start) = (ArchiveDuty::new(task.role, interval), Instant::now());
-        // The end of the last segment, with the time at which it was first seen.
+        // Track the log position at which the uploaded writes end, and when that position was first
+        // seen. This shows how long the token has been idle.
         let mut sealed: Option<(Cursor, Timestamp, Instant)> = None;
         loop {
             if task.role == ArchiveRole::Follower && self.sees_leader_work(task).await {
@@ -204,9 +210,10 @@ impl Archiver {
         }
     }
 
-    /// Waits while this token has no writes, without rewriting the chain's head object. Returns
-    /// when the head must be written: at once after a write to this token, or after `delay` if
-    /// another token has had a write since the head was last written.
+    /// Waits while this token has no writes. Meanwhile nothing rewrites the head object, which
+    /// states up to which time the token's archive is complete. Returns when the head object must
+    /// be rewritten. That is at once after a write to this token. It is after `delay` if only
+    /// another token has had a write since the head object was last written.
     async fn rest(
         &mut self,
         task: &Assignment,
@@ -238,9 +245,9 @@ impl Archiver {
         }
     }
 
-    /// Whether the leader's archive has advanced since the last check. If so, this node copies the
-    /// archive's end into its own report, so that the operator knows it even while the leader
-    /// restarts.
+    /// Whether the leader has archived further since the last check. If so, this node copies the
+    /// archive's end position into its own report, so that the operator knows the position even
+    /// while the leader restarts.
     async fn sees_leader_work(&mut self, task: &Assignment) -> bool {
         let Some(desired) = self.view.borrow().desired.clone() else {
             return false;
@@ -323,8 +330,8 @@ impl Archiver {
             _ if position.history != 0 && position.history != head.last.history => Err(
                 Stop::broken("the log has begun again, as it does after a restore"),
             ),
-            // Committed entries are missing from the backlog, which happens on a slow or full
-            // volume.
+            // Report a gap in the archive, because committed log entries are missing from the
+            // replication backlog. That happens on a slow or full volume.
             Ok(_)
                 if task.role == ArchiveRole::Resting
                     && position.committed > head.last.entry.number =>
@@ -341,8 +348,8 @@ impl Archiver {
             .newest_stamp()
             .await
             .map_err(|it| Stop::from(it).1)?;
-        // Start only from an entry of the current history and term: backlog files of earlier
-        // histories and terms stay on the volume.
+        // Start only from a log entry of the current term and history (a restore begins a new
+        // history). The backlog files of earlier terms and histories are still on the volume.
         let start = start.zip(self.position());
         let start =
             start.filter(|((at, _), now)| (now.history, now.term) == (at.history, at.entry.term));
@@ -358,7 +365,8 @@ impl Archiver {
         Ok(())
     }
 
-    /// Returns when the backlog has grown so much that it might lose entries before the next round.
+    /// Returns when the replication backlog has grown so much that it might drop entries before the
+    /// next regular upload.
     async fn backlog_fills(&self, task: &Assignment) {
         let size = task.desired.log.backlog_bytes.unwrap_or(u64::MAX);
         self.backlog

@@ -1,4 +1,5 @@
-//! Reads committed entries from the files that the engine keeps on the volume.
+//! Reads committed log entries from the replication backlog, the files of recent writes that the
+//! engine keeps on the volume.
 
 use std::cell::RefCell;
 use std::fs::{self, File};
@@ -16,15 +17,16 @@ use dynomite_protocol::order::{BACKLOG_FOLDER, LOG_FOLDER};
 use crate::memory_limit;
 use crate::site::Site;
 
-/// The usual upper size of a backlog file. A file is larger only if it contains one large write.
+/// The usual size limit of one file of the replication backlog. A file is larger only if it
+/// contains one large write.
 const USUAL_FILE: u64 = 4 << 20;
 /// The memory that the sidecar needs besides large backlog files, including the buffers of two
 /// uploads.
 const OTHER_MEMORY: u64 = 96 << 20;
 
-/// Why the backlog could not supply the requested entries.
+/// Why the replication backlog could not supply the requested log entries.
 pub(super) enum Missing {
-    /// The backlog ends before the cursor.
+    /// The backlog ends before the requested log position.
     Behind,
     Gap,
     /// Reading the next file needs a memory limit of this many bytes.
@@ -38,7 +40,7 @@ impl From<io::Error> for Missing {
     }
 }
 
-/// The entries of one file.
+/// The log entries that were read from one file of the replication backlog.
 pub(super) struct Reading {
     pub(super) entries: Vec<ArchivedEntry>,
     /// The memory that the entries occupy.
@@ -86,7 +88,8 @@ impl Backlog {
         Ok(reading)
     }
 
-    /// The newest entry with a timestamp, at which a new chain of the archive can begin.
+    /// The newest log entry with a timestamp. A new chain (a gap-free run of archived writes) can
+    /// begin at this entry.
     pub(super) async fn newest_stamp(&self) -> Result<Option<(Cursor, Stamp)>, Missing> {
         self.blocking(|folder, buffers| {
             BacklogReader::new(list(folder, "")?, |name: &str| read(folder, name, buffers))
@@ -95,8 +98,8 @@ impl Backlog {
         .await
     }
 
-    /// Returns once the backlog has grown by `bytes` since the last read. Checks at intervals of
-    /// `interval`.
+    /// Returns once the replication backlog has grown by `bytes` since the last read. Checks once
+    /// per `interval`.
     pub(super) async fn grows_by(&self, bytes: u64, interval: Duration) {
         loop {
             tokio::time::sleep(interval).await;
@@ -160,7 +163,8 @@ fn read(folder: &Path, name: &str, buffers: &BufferPool) -> Result<Bytes, Missin
         file => file?,
     };
     let length = file.metadata()?.len();
-    // Twice the length, because the archiver and a snapshot may read the file at the same time.
+    // Require twice the file's length in memory, because the log archiver and a snapshot may read
+    // the file at the same time.
     let needed = 2 * length + OTHER_MEMORY;
     if length > USUAL_FILE && memory_limit::own().is_some_and(|limit| limit < needed) {
         return Err(Missing::Memory(needed));

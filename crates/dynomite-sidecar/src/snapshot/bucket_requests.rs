@@ -16,10 +16,11 @@ use super::SnapshotService;
 use super::file_head::inspect;
 use crate::job_failure::JobFailure;
 
-/// Timeout for a request that needs no scratch store.
+/// Timeout for a bucket request that does not load a backup.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(50);
 
-/// Timeout for loading a backup into a scratch store: enough for a few hundred gigabytes.
+/// Timeout for loading a backup into a temporary (scratch) store. It is enough for a few hundred
+/// gigabytes.
 const LOAD_TIMEOUT: Duration = Duration::from_hours(6);
 
 /// Limit on concurrent bucket requests. Further requests wait.
@@ -29,7 +30,8 @@ pub(super) const SMALL_REQUESTS: usize = 4;
 /// ring has no scratch store.
 #[async_trait]
 pub trait ScratchStore: Debug + Send + Sync {
-    /// Loads an object and compares it with its manifest.
+    /// Loads one object of a backup into the store, and compares the loaded data with the backup's
+    /// manifest.
     async fn load(
         &self,
         snapshots: &Arc<SnapshotService>,
@@ -51,7 +53,8 @@ pub trait ScratchStore: Debug + Send + Sync {
 async fn answer(snapshots: &Arc<SnapshotService>, request: BucketRequest) -> BucketAnswer {
     let timeout = match &request.action {
         BucketAction::Load { .. } => LOAD_TIMEOUT,
-        // No timeout: a replay fails by itself when it stops making progress.
+        // Set no timeout, because a replay of the archived log fails by itself when it stops making
+        // progress.
         BucketAction::Replay { .. } => Duration::MAX,
         _ => REQUEST_TIMEOUT,
     };
@@ -154,8 +157,9 @@ impl SnapshotService {
     pub async fn answer_request(self: Arc<Self>, request: BucketRequest) -> BucketAnswer {
         let snapshots = Arc::clone(&self);
         let done = self.worker.spawn(async move {
-            // Acquiring cannot fail, because the semaphore is never closed. Loads and replays take
-            // no permit: they run for long, and the scratch store has its own lock.
+            // Limit the number of concurrent requests. Loads and replays need no permit, because
+            // they run for long, and the temporary store that they use has its own lock. Acquiring
+            // cannot fail, because the semaphore is never closed.
             let _turn = match request.action {
                 BucketAction::Load { .. } | BucketAction::Replay { .. } => None,
                 _ => snapshots.small.acquire().await.ok(),

@@ -8,8 +8,9 @@
 //! ```
 //!
 //! This node asks enough replicas to form a majority together with itself. Any two majorities
-//! overlap, so for each write that a majority has acknowledged, at least one of these nodes has
-//! confirmed it. That node may be this node itself, whose store may not have applied the write yet.
+//! overlap. So if a majority has acknowledged a write, at least one of the nodes asked has
+//! confirmed that write. That node may be this node itself, whose store may not have applied the
+//! write yet.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -23,9 +24,9 @@ use crate::engine_rest::{self, EngineError};
 use crate::job_failure::JobFailure;
 use crate::peer_client::PeerClient;
 
-/// How long to wait for writes in flight. A node that was disconnected for some seconds needs about
-/// as long again to receive its missed writes. Waiting longer is pointless, because another replica
-/// has those writes and can take the snapshot.
+/// How long a snapshot waits for writes that are still in flight. A node that was disconnected for
+/// some seconds needs about as long again to receive its missed writes. Waiting longer is
+/// pointless, because another replica has those writes and can take the snapshot.
 pub(super) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long one replica may take to answer.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(3);
@@ -33,9 +34,9 @@ const REPLICA_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Backoff before the replicas are asked again.
 const REPLICA_BACKOFF: Duration = Duration::from_secs(1);
-/// How many snapshot attempts fail if their node lags. Later attempts proceed, and record in the
-/// manifest that writes may be missing, because a ring that has lost its majority needs its backups
-/// most.
+/// The number of attempts in which a snapshot insists on an up-to-date node, and fails otherwise.
+/// Later attempts proceed, and note in the backup's manifest that writes may be missing. They
+/// proceed because a ring that has lost its majority needs its backups most.
 pub(super) const INSISTS: u32 = 2;
 
 pub(super) struct CatchUp<'a> {
@@ -50,7 +51,7 @@ pub(super) struct CatchUp<'a> {
     pub(super) waits: &'a (dyn Fn(JobFailure) + Send + Sync),
 }
 
-/// A snapshot that starts now includes all writes up to this moment.
+/// The result of catching up: a snapshot that starts now includes all writes up to the time `at`.
 #[derive(Debug)]
 pub(super) struct Moment {
     pub(super) at: Timestamp,
@@ -79,8 +80,8 @@ impl CatchUp<'_> {
         let deadline = Instant::now() + self.max_wait;
         let mut at = Timestamp::now();
         if let Ok(None) = engine_rest::read_received(self.admin).await {
-            // An engine that does not number writes cannot tell which writes it has missed, so
-            // there is nothing to wait for.
+            // Do not wait if the engine gives its writes no sequence numbers, because it then
+            // cannot tell which writes it has missed.
             return Ok(Moment { at, doubt: None });
         }
         let mut others = None;
@@ -120,7 +121,8 @@ impl CatchUp<'_> {
         Ok(Moment { at, doubt })
     }
 
-    /// The writes that each replica has confirmed. Fails unless a majority answers, this node included.
+    /// Asks each replica, this node included, which writes it has confirmed. Fails unless a
+    /// majority answers.
     async fn ask_replicas(&self) -> Result<Vec<(String, Received)>, Doubt> {
         let Some(client) = self.client else {
             return Ok(Vec::new());
@@ -158,8 +160,8 @@ impl CatchUp<'_> {
         if others.is_empty() {
             return Ok(());
         }
-        // `None` means that the engine has meanwhile been replaced by an engine that does not
-        // number writes.
+        // Stop waiting on `None`. It means that the engine has meanwhile been replaced by an engine
+        // that does not number writes.
         let Some(own) = engine_rest::read_received(self.admin).await? else {
             return Ok(());
         };
@@ -174,7 +176,8 @@ impl CatchUp<'_> {
     }
 }
 
-/// A replica's name and received writes; `None` if it does not answer.
+/// Asks a replica which writes it has received. Returns its name and those writes, or `None` if it
+/// does not answer.
 async fn received(client: PeerClient, donor: Donor) -> Option<(String, Option<Received>)> {
     match tokio::time::timeout(REPLICA_TIMEOUT, client.received(&donor)).await {
         Ok(Ok(received)) => Some((donor.name, received)),

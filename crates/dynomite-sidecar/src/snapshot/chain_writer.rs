@@ -1,9 +1,10 @@
-//! Appends entries from the backlog to the token's newest chain in the archive. A *chain* is a
-//! gapless run of one token's log. It is stored as *segments* with the entries, and one *head*
-//! object that records where the chain ends.
+//! Uploads new log entries from the replication backlog to the archive in the bucket. The archive
+//! consists of *chains*. A chain is a run of one token's log without gaps. It is stored as
+//! *segments*, which are objects with the entries, and one *head* object, which records where the
+//! chain ends.
 //!
-//! A segment is stored before the head that refers to it. So even a stale head never claims more
-//! than the bucket has, and any call can be cancelled safely.
+//! Each segment is stored before the head that refers to it. So even a stale head never refers to
+//! entries that the bucket does not have, and any call can be cancelled safely.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -25,21 +26,21 @@ use super::backlog::{Backlog, Missing};
 use super::upload::{place, random};
 use crate::job_failure::JobFailure;
 
-/// A segment is closed when its entries use this much memory.
+/// An archive segment (one uploaded object) is complete when its entries use this much memory.
 const SEGMENT_BYTES: usize = 6 << 20;
-/// A segment with more bytes of effects than this contains a large entry, and uses a multipart
+/// A segment with more bytes of writes than this contains a large entry, and uses a multipart
 /// upload.
 const SINGLE_PUT_BYTES: usize = 12 << 20;
-/// Large effects are encoded in pieces of this size, so that they are not in memory twice.
+/// Large writes are encoded in pieces of this size, so that they are not in memory twice.
 const PIECE_BYTES: usize = 256 << 10;
 const HEAD_BYTES: usize = 64 << 10;
-/// How often the head is written during a long upload. Google Cloud Storage allows only one write
-/// per second to an object.
+/// During a long upload, how often the head object (the record of where the archive ends) is
+/// rewritten. Google Cloud Storage allows only one write per second to an object.
 const HEAD_WRITE_INTERVAL: Duration = Duration::from_secs(2);
-/// Timeout for one bucket request. After a timeout, the next round tries again.
+/// Timeout for one bucket request. After a timeout, the next periodic upload tries again.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Why a round has not reached the end of the backlog.
+/// Why an upload to the archive has stopped before the end of the replication backlog.
 pub(super) struct Stop(pub(super) ArchiveOutcome, pub(super) JobFailure);
 
 impl Stop {
@@ -97,11 +98,12 @@ pub(super) struct ChainWriter {
     order: ArchiveOrder,
     ring: Place,
     group: Token,
-    /// The highest chain name that was seen, even if that chain's head is corrupt or deleted.
+    /// The highest name seen of any chain (a gap-free run of this token's archived log), even if
+    /// that chain's head object is corrupt or deleted.
     greatest: Option<ChainName>,
-    /// The most advanced known head of the newest chain.
+    /// The newest chain, and its most advanced known head. A head records where the chain ends.
     head: Option<(ChainName, Head)>,
-    /// The head as it was last read from or written to the bucket.
+    /// The head object as it was last read from or written to the bucket.
     stored: Option<Head>,
     buffers: BufferPool,
     effort: Effort,
@@ -147,8 +149,9 @@ impl ChainWriter {
         self.snapshots.kept_bucket(&place, REQUEST_TIMEOUT)
     }
 
-    /// The name of the newest chain. The chains are listed in every round, so that two leaders that
-    /// have each begun a chain both continue the chain with the higher name.
+    /// The name of the newest chain (gap-free run of archived log) in the bucket. Two leaders may
+    /// each have begun a chain. The chains are therefore listed before every upload, so that both
+    /// leaders continue the chain with the higher name.
     async fn newest(&self, bucket: &Bucket) -> Result<Option<ChainName>, BucketError> {
         let under = Chain::heads_of(&self.ring, self.group);
         let (mut newest, mut after) = (None, None::<String>);
@@ -165,12 +168,13 @@ impl ChainWriter {
         }
     }
 
-    /// Reads the head of the newest chain. Returns whether another replica has changed the head.
+    /// Reads the head object, which records where the newest chain of archived log entries ends.
+    /// Returns whether another replica has changed that object.
     pub(super) async fn read_head(&mut self) -> Result<bool, JobFailure> {
         let bucket = self.bucket()?;
         let Some(name) = self.newest(&bucket).await? else {
-            // Forget the cached head too: if the heads were deleted, the segments were most likely
-            // deleted with them.
+            // The bucket has no head objects, so forget the cached one too. If somebody deleted
+            // them, the archived entries were most likely deleted with them.
             return Ok(self.head.take().is_some());
         };
         self.greatest = self.greatest.max(Some(name));
@@ -180,8 +184,8 @@ impl ChainWriter {
             text => text?,
         };
         let stored = text.and_then(|it| Head::read(&chain, &it).ok());
-        // Prefer the cached head if it is further ahead. That repairs a stored head that is
-        // corrupt, or that a slow replica has overwritten with an older head.
+        // Prefer the cached head if it is further ahead in the log. That repairs a head object that
+        // is corrupt, or that a slow replica has overwritten with an older version.
         let known = self.head.filter(|it| it.0 == name).map(|it| it.1);
         let heads = known.into_iter().chain(stored);
         self.head = heads
@@ -211,7 +215,8 @@ impl ChainWriter {
         Ok(())
     }
 
-    /// Uploads the backlog entries that follow the head, and then the new head.
+    /// Uploads the log entries that the archive does not have yet. Then rewrites the head object,
+    /// which records where the archive ends.
     pub(super) async fn extend(
         &mut self,
         backlog: &mut Backlog,
@@ -296,16 +301,16 @@ impl ChainWriter {
     }
 }
 
-/// Advances `head` to the end of the backlog, and returns whether it passed only entries without
-/// writes.
+/// Advances `head`, the archive's end position, to the end of the replication backlog. Returns true
+/// if none of the log entries on the way contains a write.
 pub(super) async fn stays_idle(backlog: &mut Backlog, head: &mut Head) -> bool {
     let mut writes = Vec::new();
     let outcome = collect(backlog, head, &mut writes).await;
     writes.is_empty() && matches!(outcome, Ok(ArchiveOutcome::Complete))
 }
 
-/// Advances `head` over as many entries as fit into one segment. Adds the entries that the segment
-/// must store to `kept`.
+/// Advances `head`, the archive's end position, over as many log entries as fit into one uploaded
+/// object (a segment). Adds the entries that the segment must store to `kept`.
 async fn collect(
     backlog: &mut Backlog,
     head: &mut Head,

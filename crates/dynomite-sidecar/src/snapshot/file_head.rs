@@ -1,5 +1,5 @@
-//! Inspects the start of an imported RDB file, which has no manifest. Staging verifies the whole
-//! file later.
+//! Inspects the start of an imported RDB file, which has no backup manifest. The whole file is
+//! verified later, when a restore downloads it.
 
 use dynomite_api::contract::BucketAnswer;
 use dynomite_bucket::Bucket;
@@ -11,9 +11,9 @@ use crate::job_failure::JobFailure;
 /// How many bytes are searched for the file's metadata, which precedes the first key.
 const HEAD: u64 = 1 << 20;
 
-/// The error message for an append-only file, to be put after the file's name. Such a file must be
-/// loaded by a store, because only then is expiry suspended. A live ring would delete a key at the
-/// first `PEXPIREAT` with a past time, even if a later command extends the TTL.
+/// The error message for an imported append-only file, to be put after the file's name. A store
+/// must load such a file at startup, because only then does it suspend expiry. A live ring would
+/// delete a key at the first `PEXPIREAT` with a past time, even if a later command extends the TTL.
 pub const APPEND_ONLY_ADVICE: &str = "is an append-only file, not an RDB file: let a \
     redis-server load it, run `redis-cli SAVE`, and use its dump.rdb. Do not pipe an append-only \
     file into a ring: that silently loses keys with an extended expiry";

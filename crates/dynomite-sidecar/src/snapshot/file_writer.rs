@@ -5,8 +5,8 @@
 //!                ◀─empty buffers──
 //! ```
 //!
-//! So little is left to sync at the end. If the volume is slower than the network, writing and
-//! syncing overlap, and the caller does not wait for one after the other.
+//! Syncing early leaves little to sync at the end. And if the volume is slower than the network,
+//! the caller waits less, because writing and syncing overlap.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -25,7 +25,7 @@ const WAITING: usize = 8;
 /// unsynced.
 const SYNC: usize = 32 << 20;
 
-/// A buffer is handed over when it has at least this many bytes.
+/// A buffer is handed over to the writer when it has at least this many bytes.
 pub(super) const BUFFER: usize = 256 << 10;
 
 pub(super) trait Out: Send {
@@ -46,7 +46,8 @@ pub(super) trait Out: Send {
     }
 }
 
-/// The file being written. Dropping it before `close` leaves a partial file.
+/// A file that background threads are writing. Dropping this value before `close` leaves a partial
+/// file.
 pub(super) struct FileWriter {
     filling: Vec<u8>,
     full: mpsc::Sender<Vec<u8>>,
@@ -55,8 +56,8 @@ pub(super) struct FileWriter {
 }
 
 impl FileWriter {
-    /// Creates the file. An existing file is unlinked first, so that a cancelled writer cannot
-    /// damage the new file.
+    /// Creates the file. An existing file is unlinked first, so that an earlier, cancelled writer
+    /// that still has it open cannot damage the new file.
     pub(super) async fn create(path: &Path) -> io::Result<Self> {
         let before = tokio::fs::symlink_metadata(path).await;
         if before.is_ok_and(|before| before.is_file()) {
@@ -79,7 +80,7 @@ impl FileWriter {
         if self.full.send(full).await.is_ok() {
             return Ok(());
         }
-        // The writer thread has exited early, which means that it failed.
+        // Fetch the writer thread's error. The send failed, so that thread has exited early.
         (&mut self.writer).await??;
         Err(io::Error::other("the writer of the file has ended"))
     }
@@ -121,7 +122,7 @@ fn write(
             unsynced += buffer.len();
             if unsynced >= SYNC {
                 unsynced = 0;
-                // The sync thread has failed; `join` returns its error below.
+                // Stop if the sync thread has failed. `join` returns its error below.
                 if written.send(()).is_err() {
                     break;
                 }

@@ -1,5 +1,5 @@
-//! Follows the snapshot and restore orders in the desired document: starts new jobs, cancels
-//! withdrawn jobs.
+//! Starts a job for each snapshot or restore that the operator requests, and cancels the job when
+//! the operator withdraws the request.
 
 use std::sync::Arc;
 
@@ -16,15 +16,15 @@ use super::{SnapshotService, backups_of, restore_files};
 use crate::driver_channels::SidecarView;
 use crate::job_failure::JobFailure;
 
-/// A handle of a running job. Dropping the handle cancels the job, which then removes what it has
-/// stored.
+/// A handle of a running snapshot or restore job. Dropping the handle cancels the job, which then
+/// removes what it has stored.
 struct Job(#[expect(dead_code, reason = "dropping it cancels the job")] oneshot::Sender<()>);
 
-/// Starts and cancels jobs as the orders change, until the driver exits.
+/// Starts and cancels jobs as the operator's requests change, until the sidecar's main loop exits.
 ///
-/// If a snapshot order already exists at startup, a previous run of the sidecar has begun that
-/// snapshot. Its progress is unknown, so it counts as failed. The next attempt writes to another
-/// object.
+/// If a request for a snapshot already exists at startup, a previous run of the sidecar has begun
+/// that snapshot. Its progress is unknown, so it counts as failed. The next attempt writes to
+/// another object.
 pub fn attend(
     snapshots: Arc<SnapshotService>,
     mut view: watch::Receiver<SidecarView>,
@@ -39,7 +39,7 @@ pub fn attend(
 }
 
 async fn follow(snapshots: Arc<SnapshotService>, mut view: watch::Receiver<SidecarView>) {
-    // Wait for the first desired document, which gives the kind of store.
+    // Wait for the node's first configuration, because the cleanup needs to know the kind of store.
     let first = view
         .wait_for(|view| view.desired.is_some())
         .await
@@ -113,11 +113,11 @@ fn follow_snapshot(
     *taking = Some(Job(job));
 }
 
-/// The parts of a restore order that affect staging.
+/// The fields of the operator's restore request that affect the download (staging) of the backup.
 #[derive(Clone, Debug, PartialEq)]
 struct Ordered {
     restore: String,
-    /// The digest of the data to stage.
+    /// A digest that identifies the data to download.
     digest: String,
     attempt: u32,
     place: BackupPlace,
@@ -135,7 +135,7 @@ impl Ordered {
         }
     }
 
-    /// Whether the work done so far is also valid for the order `next`.
+    /// Whether the download so far is also valid for the new restore request `next`.
     fn serves(&self, next: &Self, state: &RestoreState) -> bool {
         let mut place = self.place.clone();
         if matches!(state, RestoreState::Downloading) {
@@ -147,8 +147,8 @@ impl Ordered {
         same && match state {
             RestoreState::Failed { .. } => false,
             RestoreState::Staged { .. } => true,
-            // A changed rate limit restarts the download, so that an administrator in a hurry can
-            // raise the limit.
+            // Restart the download if the location or the rate limit has changed. So an
+            // administrator in a hurry can raise the limit.
             _ => place == next.place && self.bytes_per_second == next.bytes_per_second,
         }
     }
@@ -158,7 +158,8 @@ impl Ordered {
 struct Staged {
     of: Option<Ordered>,
     job: Option<Job>,
-    /// The restore that was current at the last cleanup of files; empty if there was none.
+    /// The restore whose files were spared in the last cleanup of the restore directory. Empty if
+    /// no restore was requested then.
     tidied: Option<String>,
 }
 
@@ -167,8 +168,8 @@ fn follow_restore(
     desired: Option<&Arc<NodeDesired>>,
     staged: &mut Staged,
 ) {
-    // Until the first desired document arrives, it is unknown whether a restore is ordered, so
-    // change nothing.
+    // Change nothing until the node has its configuration, because it is unknown whether a restore
+    // is requested.
     let Some(desired) = desired else {
         return;
     };
@@ -192,8 +193,8 @@ fn follow_restore(
     }
     staged.of = None;
     let only = order.map_or_default(|order| order.restore.clone());
-    // Keep the files while the node is held out of service, because it may still have to roll back
-    // to its saved data.
+    // Keep the restore's files while the node is held out of service, because the node may still
+    // have to roll back to its saved data.
     let kept = order.is_none() && desired.hold.is_some();
     if !kept && staged.tidied.as_ref() != Some(&only) {
         restore_files::tidy(&snapshots.site.restore_dir(), &only);

@@ -1,10 +1,10 @@
-//! Finds the log position of a snapshot: the last entry whose writes the snapshot contains. A
-//! point-in-time replay continues from there.
+//! Finds the log position of a snapshot, which is the last log entry whose writes the snapshot
+//! contains. A point-in-time restore replays the log from there.
 //!
-//! The snapshot itself records that entry as the store's applied position, but only after all keys
-//! of database 0. When a long upload gets there, the backlog may have dropped the entry, and so
-//! cannot show whether it was committed. So a [`Trail`] records the committed entries around the
-//! start of the snapshot.
+//! The snapshot itself names that entry (the store's *applied position*), but only after all keys
+//! of database 0. By the time a long upload gets there, the replication backlog may have dropped
+//! the entry. The backlog then cannot show whether the entry was committed. So a [`Trail`]
+//! remembers the committed entries from around the start of the snapshot.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -30,8 +30,8 @@ use crate::job_failure::JobFailure;
 use crate::store;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Entries whose timestamps fall into the same period of this many milliseconds share one item of
-/// `marks`, which bounds the memory of a [`Trail`].
+/// A [`Trail`] keeps one item for all log entries whose timestamps fall into the same period of
+/// this many milliseconds. That bounds its memory.
 const MARK_WINDOW_MS: u64 = 10;
 
 const NO_POSITION: &str =
@@ -39,16 +39,16 @@ const NO_POSITION: &str =
 const REPAIRED: &str = "the store was repaired or replaced meanwhile";
 const UNCOMMITTED: &str = "the node's backlog does not show that the position has committed";
 
-/// The store's log position and the engine's rejected writes just before the snapshot, against
-/// which the snapshot is checked afterwards.
+/// The state just before a snapshot: the store's log position, and the replicated writes that the
+/// store has rejected. Afterwards, the snapshot's log position is checked against this state.
 pub(super) struct PositionCheck {
     start: Cursor,
     rejections: Option<Box<Rejections>>,
 }
 
 impl PositionCheck {
-    /// Waits briefly until the store has an applied position within the archive's newest chain.
-    /// Returns `None` if the snapshot will have no log position.
+    /// Waits briefly until the store has applied a log entry from which the archived log continues
+    /// without a gap. Returns `None` if the snapshot will have no log position.
     pub(super) async fn prepare(job: &SnapshotJob) -> Result<Option<Self>, JobFailure> {
         let is_moving = job
             .desired
@@ -125,9 +125,9 @@ impl PositionCheck {
         let cursor = Cursor::from(applied_position.position);
         loop {
             trail.follow(backlog).await;
-            // The applied position advances even over a write that the store has rejected. The
-            // engine knows of such a rejection only once it counts the entry as executed, so wait
-            // for that.
+            // Wait until the engine counts the entry as executed. Only then does the engine know
+            // whether the store has rejected the write. The store's own position advances even over
+            // a rejected write.
             let facts = order_facts(&job.view.borrow()).cloned();
             let facts =
                 facts.filter(|it| it.position.is_some_and(|at| at.last >= cursor.entry.number));
@@ -150,8 +150,8 @@ impl PositionCheck {
     }
 }
 
-/// Polls the store's applied position into `start`, until that position is not older than the start
-/// of the newest chain.
+/// Polls the last log entry that the store has applied into `start`. Returns once that entry is not
+/// older than the start of the newest chain (gap-free run) of the archived log.
 async fn await_chain(job: &SnapshotJob, order: &ArchiveOrder, start: &mut Option<Cursor>) {
     let Ok(mut chain) = ChainWriter::open(&job.snapshots, &job.desired, order) else {
         return;
@@ -172,16 +172,17 @@ async fn await_chain(job: &SnapshotJob, order: &ArchiveOrder, start: &mut Option
             }
             let first = chain.head().map(|(name, head)| (name, head.first));
             match first.filter(|(_, it)| it.history == at.history) {
-                // The position must be within the chain, and on the same base data. A snapshot of a
-                // replica whose data differs from the leader's cannot be continued with the
-                // leader's log.
+                // Accept the position only if the archived log starts at or before it, and builds
+                // on the same base data. If this replica's data differs from the leader's, the
+                // leader's log cannot be replayed on top of its snapshot.
                 Some((name, first))
                     if first.entry.number <= at.entry.number && name.fits(found.position.base) =>
                 {
                     return;
                 }
                 Some(_) => *start = None,
-                // There is no chain for this history yet, but the leader is about to begin one.
+                // Keep polling. Nothing of the store's current log is archived yet, but the leader
+                // is about to start on that.
                 None => {}
             }
         }
@@ -189,8 +190,9 @@ async fn await_chain(job: &SnapshotJob, order: &ArchiveOrder, start: &mut Option
     }
 }
 
-/// Handles a snapshot without a log position. The first attempts fail, so that another replica can
-/// try. Later attempts succeed with a warning, because the archive must never prevent a backup.
+/// Handles a snapshot without a log position, which cannot be the base of a point-in-time restore.
+/// The first attempts fail, so that another replica can try. Later attempts succeed with a warning,
+/// because a problem with the archived log must never prevent a backup.
 fn go_without(job: &SnapshotJob, why: &str) -> Result<(), JobFailure> {
     if job.order.attempt < INSISTS {
         let message = format!("the archive of the log could not continue this snapshot: {why}");
@@ -203,12 +205,12 @@ fn go_without(job: &SnapshotJob, why: &str) -> Result<(), JobFailure> {
     Ok(())
 }
 
-/// The terms and times of the committed entries from `start` to `end`.
+/// Remembers the terms and times of the committed log entries from `start` to `end`.
 struct Trail {
     start: Cursor,
     end: Cursor,
-    /// For each run of entries with the same term and about the same timestamp: its last entry, and
-    /// its time.
+    /// One item for each run of log entries with the same term and about the same timestamp. The
+    /// item has the run's last entry and its time.
     marks: Vec<(EntryId, Option<u64>)>,
     /// The highest timestamp so far. If a clock is set back, later entries get this time, because
     /// the snapshot still contains the writes with the higher timestamps.
@@ -246,8 +248,8 @@ impl Trail {
         self.marks.push((entry.id, time));
     }
 
-    /// A time at or after the entry's timestamp. Returns `None` until the trail has seen such a
-    /// timestamp.
+    /// A time at or after the timestamp of the log entry at `cursor`. Returns `None` until that
+    /// entry or a later one has been seen with a timestamp.
     fn time_of(&self, cursor: Cursor) -> Result<Option<Timestamp>, &'static str> {
         let later = &self.marks[self
             .marks

@@ -1,25 +1,26 @@
-//! Snapshots and restores of this node's store, on the operator's order and off the driver's
-//! thread.
+//! Takes snapshots of this node's store, and prepares restores, when the operator requests them.
+//! The work runs outside the sidecar's main loop.
 //!
-//! - [`jobs`] follows the orders in the desired document.
-//! - [`snapshot_job`] takes an ordered snapshot, and [`upload`] sends it: store, verify, compress, encrypt, bucket.
-//!   [`StoreBackups`] gets it from the store, and [`orphaned_uploads`] cleans up.
+//! - [`jobs`] starts and cancels jobs as the operator's requests change.
+//! - [`snapshot_job`] takes a snapshot, and [`StoreBackups`] reads it from the store. [`upload`]
+//!   verifies, compresses, encrypts and uploads it. [`orphaned_uploads`] cleans up.
 //! - [`catch_up`] delays a snapshot until the node has the writes of its replicas.
-//! - [`log_position`] finds a snapshot's position in the log.
-//! - [`archiver`] archives that log: [`chain_writer`] uploads the entries of the [`backlog`], and
-//!   [`other_archivers`] saves bucket requests while the ring is idle, by asking other nodes instead.
+//! - [`log_position`] finds a snapshot's position in the log of writes.
+//! - [`archiver`] archives that log. [`backlog`] reads its entries from the volume, and
+//!   [`chain_writer`] uploads them. [`other_archivers`] saves bucket requests while the ring is
+//!   idle, by asking other nodes instead.
 //! - [`secrets`] decides what a missing or refused secret means.
-//! - [`staging`] downloads a backup: bucket, decrypt, verify, filter, file or store.
+//! - [`staging`] downloads, decrypts, verifies and filters a backup, into a file or the store.
 //! - [`rollback_file`] saves the data that a restore replaces.
-//! - [`restore_files`] gives staged or saved data to the store, and removes it.
+//! - [`restore_files`] gives downloaded or saved data to the store, and removes it afterwards.
 //! - [`restore_room`] decides whether the volume has enough free space for these files.
 //! - [`bucket_requests`] answers `POST /v1/bucket`: list, get, put, delete, inspect.
 //! - [`file_writer`] and [`file_head`] are helpers for these jobs.
 //!
-//! The [`SnapshotService`] has its own threads, because hashing and compression block for milliseconds and
-//! health is checked every few milliseconds. With two threads, verification does not wait for
-//! signing and sending. A result is kept as long as its order exists. Credentials are kept only in
-//! memory.
+//! The [`SnapshotService`] has its own threads, because hashing and compression block for
+//! milliseconds, and would delay the health checks. With two threads, verification does not wait
+//! for signing and sending. A job's result is kept as long as the operator's request exists.
+//! Credentials are kept only in memory.
 
 mod archiver;
 mod backlog;
@@ -66,7 +67,7 @@ pub(crate) use archiver::archive;
 pub use bucket_requests::ScratchStore;
 pub use jobs::attend;
 
-/// One thread for verification and one for object storage.
+/// The number of worker threads: one for verifying data, and one for requests to object storage.
 const WORKERS: usize = 2;
 
 /// Runs all work with object storage, and keeps the results.
@@ -80,7 +81,7 @@ pub struct SnapshotService {
     buckets: Mutex<Vec<secrets::KeptBucket>>,
     results: Mutex<Results>,
     small: Semaphore,
-    /// Set only in a verification pod.
+    /// The temporary store into which backups are loaded. Set only in a pod that verifies backups.
     scratch: OnceLock<Box<dyn ScratchStore>>,
     /// The client of the other replicas; set only in a node of a ring.
     client: OnceLock<PeerClient>,
@@ -92,7 +93,8 @@ pub struct Results {
     pub snapshot: Option<SnapshotReport>,
     archive: Option<ArchiveReport>,
     restore: Option<RestoreReport>,
-    /// A restore that is loaded straight from the bucket without staging, and its size in bytes.
+    /// A restore whose data the store loads straight from the bucket, without a file on the volume.
+    /// The number is the data's size in bytes.
     direct: Option<(RestoreOrder, u64)>,
     previous: Option<DataObservation>,
 }
@@ -135,7 +137,7 @@ impl SnapshotService {
         &self.site
     }
 
-    /// The runtime for work that would delay the driver if it ran on the driver's thread.
+    /// The runtime for slow work that would otherwise delay the sidecar's main loop.
     pub fn worker(&self) -> &Handle {
         &self.worker
     }
@@ -144,20 +146,20 @@ impl SnapshotService {
         self.results().archive.clone()
     }
 
-    /// Sets the reported progress of a point-in-time snapshot that a scratch store is building.
+    /// Sets the reported progress of a point-in-time snapshot, which is built in a temporary store.
     pub fn report_snapshot(&self, report: Option<SnapshotReport>) {
         self.results().snapshot = report;
     }
 
-    /// Sets the scratch store into which the operator can have backups loaded.
+    /// Sets the temporary (scratch) store into which this pod loads backups for the operator.
     pub fn set_scratch_store(&self, scratch: Box<dyn ScratchStore>) {
-        // Called only once, at startup.
+        // Ignore the result, because this is called only once, at startup.
         let _ = self.scratch.set(scratch);
     }
 
     /// Makes snapshots wait until this node has caught up with the other replicas.
     pub(crate) fn set_peer_client(&self, client: PeerClient) {
-        // Called only once, at startup.
+        // Ignore the result, because this is called only once, at startup.
         let _ = self.client.set(client);
     }
 
@@ -166,7 +168,8 @@ impl SnapshotService {
         let results = self.results();
         report.snapshot.clone_from(&results.snapshot);
         report.archive.clone_from(&results.archive);
-        // Once the store loads the data, the lifecycle's report has priority.
+        // Report the download's progress only until the store begins to load the data. From then
+        // on, keep the restore state that the node's state machine has put into `report`.
         match (&mut report.restore, &results.restore) {
             (None, staged) => report.restore.clone_from(staged),
             (Some(load), Some(staged)) if load.restore == staged.restore => {
@@ -182,8 +185,8 @@ impl SnapshotService {
         report.credentials.dedup();
     }
 
-    /// The state of the ordered restore's data. Data that is still in the bucket counts as ready
-    /// only if `direct` is set.
+    /// Whether the data of the requested restore is ready for the store to load. Data that is still
+    /// in the bucket counts as ready only if `direct` is set.
     pub(crate) fn staged(&self, direct: bool) -> DataObservation {
         let results = self.results();
         let report = results.restore.as_ref();

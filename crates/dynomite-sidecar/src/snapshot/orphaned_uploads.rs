@@ -1,5 +1,5 @@
-//! Decides which unfinished uploads are orphaned: their sidecar was killed, or their attempt was
-//! abandoned.
+//! Finds and aborts orphaned multipart uploads. An upload is orphaned if its sidecar was killed, or
+//! if the operator has abandoned its snapshot attempt.
 
 use std::time::Duration;
 
@@ -14,10 +14,10 @@ const MAX_UPLOAD_AGE: Duration = Duration::from_hours(24);
 /// How long the cleanup of orphaned uploads may delay a snapshot.
 const SWEEP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Whether the upload to `key` is orphaned, as seen by a node that starts `attempt` in `directory`.
-/// That is true for an earlier attempt of the same token, which the operator has abandoned, and for
-/// an upload of another backup of this ring that is over a day old. If the storage does not report
-/// when an upload began, the start time of its backup is used.
+/// Whether the upload to `key` is orphaned, as seen by a node that starts `attempt` in the backup
+/// `directory`. An earlier attempt for the same token is orphaned, because the operator has
+/// abandoned it. An upload of another backup of this ring is orphaned once it is over a day old. If
+/// the storage does not report when an upload began, the start time of its backup is used.
 fn is_orphaned(
     directory: &Directory,
     attempt: (Token, u32),
@@ -79,12 +79,13 @@ mod tests {
         let a_day = SignedDuration::from_hours(24);
         let more = a_day + SignedDuration::from_secs(1);
         let table = [
-            // In this backup, attempts before the third are orphaned at once.
+            // This node starts its third attempt (number 2), so its earlier attempts in this backup
+            // are orphaned at once.
             (&own, "5-0.rdb", SignedDuration::ZERO, true),
             (&own, "5-1.rdb.zst.enc", SignedDuration::ZERO, true),
             (&own, "5-2.rdb", more, false),
             (&own, "5-3.rdb", more, false),
-            // Other nodes clean up their own uploads.
+            // Uploads for other tokens are kept, because other nodes clean up their own uploads.
             (&own, "7-0.rdb", more, false),
             (&own, "manifest.json", more, false),
             // Another backup's upload is kept for a day, because another operator may still be
@@ -93,10 +94,10 @@ mod tests {
             (&before, "5-0.rdb", a_day, false),
             (&before, "5-0.rdb", more, true),
             (&before, "7-9.rdb.zst", more, true),
-            // The clock was set back.
+            // An upload from the future is kept, as after the clock was set back.
             (&before, "5-0.rdb", -more, false),
-            // Uploads of other rings (including a deleted ring of the same name), and objects that
-            // belong to no backup.
+            // Uploads of other rings are kept, including those of a deleted ring of the same name.
+            // So are objects that belong to no backup.
             (
                 &directory("team", "other", "u", yesterday),
                 "5-0.rdb",

@@ -1,5 +1,5 @@
-//! Asks the leaders of the datacenter's tokens how far their archives reach. Reading that from the
-//! bucket would cost money for each request.
+//! Asks the leader of each token in this datacenter how far it has archived its log. Reading that
+//! from the bucket would cost money for each request.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,11 +21,11 @@ const GROUPS_AT_A_TIME: usize = 16;
 
 pub struct OtherArchivers {
     snapshots: Arc<SnapshotService>,
-    /// The host of each group's last known leader, which is asked first.
+    /// For each token, the host of its last known leader. That host is asked first.
     leaders: BTreeMap<Token, String>,
 }
 
-/// All groups of the node's datacenter.
+/// The tokens of all replica groups in the node's datacenter.
 pub fn groups(desired: &NodeDesired) -> BTreeSet<Token> {
     let peers = desired.peers.iter();
     let own = peers.filter(|it| it.datacenter == desired.node.datacenter);
@@ -40,8 +40,8 @@ impl OtherArchivers {
         }
     }
 
-    /// The archive reports of the leaders of `groups`. A group is missing if this node leads it, or
-    /// if its leader does not answer.
+    /// Asks the leaders of these replica groups how far they have archived their logs. A group is
+    /// missing from the result if this node leads it, or if its leader does not answer.
     pub async fn reports(
         &mut self,
         desired: &NodeDesired,
@@ -70,7 +70,7 @@ impl OtherArchivers {
         replicas.retain(|it| it.token == group && it.datacenter == desired.node.datacenter);
         replicas.sort_by_key(|it| Some(&it.host) != self.leaders.get(&group));
         for peer in replicas {
-            // Check the group in the report, because the IP address may have been reassigned to
+            // Check the token in the report, because the IP address may have been reassigned to
             // another node.
             if let Ok(Ok(report)) = timeout(REPORT_TIMEOUT, client.report_of(peer, port)).await
                 && report
@@ -85,9 +85,9 @@ impl OtherArchivers {
         None
     }
 
-    /// The time since which no group has had a write. The caller leads a group that has been idle
-    /// since `own`. Only the first group's leader asks all other leaders, and they ask it in turn,
-    /// so the number of requests grows only linearly with the ring.
+    /// The time since which no token of the ring has had a write. The caller leads a token that has
+    /// been idle since `own`. Only the first token's leader asks all other leaders, and the other
+    /// leaders ask only that leader. So the number of requests grows only linearly with the ring.
     pub(super) async fn ring_idle_since(
         &mut self,
         desired: &NodeDesired,

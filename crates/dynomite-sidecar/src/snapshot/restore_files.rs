@@ -1,5 +1,5 @@
-//! The staged data and the rollback data of a restore: where they are stored, how the store loads
-//! them, and their removal.
+//! Manages the files of a restore: the downloaded (staged) backup, and the previous data that is
+//! saved for a rollback. Finds these files, offers them to the store, and removes them.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,8 +13,8 @@ use super::{SnapshotService, backups_of};
 use crate::copy_stream::Primary;
 use crate::volume::remove_data;
 
-/// The path of the data for a snapshot format. A tar stream is stored on the volume as a directory,
-/// instead of an RDB file.
+/// The path of a restore's data in the given snapshot format. A tar stream (Kvrocks) is stored on
+/// the volume as a directory, instead of an RDB file.
 pub(super) fn in_format(rdb: PathBuf, format: SnapshotFormat) -> PathBuf {
     match format {
         SnapshotFormat::Rdb => rdb,
@@ -45,7 +45,8 @@ impl SnapshotService {
     }
 }
 
-/// Removes the files of all other restores. An empty `restore` removes all files.
+/// Removes the files of all restores except `restore` from the directory. An empty `restore`
+/// removes all files.
 pub fn tidy(directory: &Path, restore: &str) {
     let Ok(files) = std::fs::read_dir(directory) else {
         return;

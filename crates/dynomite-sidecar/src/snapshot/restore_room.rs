@@ -1,4 +1,4 @@
-//! Whether the data volume has enough free space for a restore.
+//! Checks whether the data volume has enough free space for a restore.
 
 use dynomite_api::contract::{RestoreOrder, RestorePart};
 use dynomite_snapshot::tar_stream;
@@ -13,9 +13,9 @@ use crate::volume::{SPARE, bytes_below, make_room, measure};
 /// A store whose files have at most this many bytes counts as empty.
 const EMPTY: u64 = 64 << 10;
 
-/// Checks that the volume has enough free space for the whole restore of `data` bytes, including
-/// `staged` bytes. This is checked up front, because it is too late to find out once the ring is
-/// out of service for the load.
+/// Checks that the volume has enough free space for all steps of a restore. `data` is the size of
+/// the restored data, and `staged` the size of the file to download. This is checked up front,
+/// because the ring is already out of service when the store loads the data.
 pub(super) fn for_restore(
     site: &Site,
     order: &RestoreOrder,
@@ -30,8 +30,8 @@ pub(super) fn for_restore(
     for_staging(site, staged, needed)
 }
 
-/// Checks that the volume has enough free space for the restore of a tar stream. The load and the
-/// rollback hard-link the SST files, so the data needs its space only once.
+/// Checks that the volume has enough free space for the restore of a Kvrocks backup (a tar stream).
+/// The load and the rollback hard-link the SST files, so the data needs its space only once.
 pub(super) fn for_tar(site: &Site, store: &dyn StoreBackups, data: u64) -> Result<(), JobFailure> {
     let volume = measure(&site.data_dir).map_err(unwritable)?;
     let reserve = store.reserve(volume.capacity_bytes);
@@ -54,14 +54,14 @@ fn for_staging(site: &Site, staged: u64, needed: u64) -> Result<(), JobFailure> 
     Err(JobFailure::retryable("NoRoom", message))
 }
 
-/// Extra bytes that a load needs on the volume: the rewritten append-only file, and the store's RDB
-/// copy unless the store was empty.
+/// The extra bytes on the volume that a store needs to load `data` bytes. It rewrites its
+/// append-only file. Unless its `own` files are empty, it also needs space for an RDB copy.
 fn load_bytes(data: u64, own: u64) -> u64 {
     data.saturating_mul(if own > EMPTY { 2 } else { 1 })
 }
 
-/// Estimates how many bytes of a part belong to this node's token range. Adds a margin, because
-/// keys are not spread quite evenly.
+/// Estimates how many bytes of one backup object (a part) belong to this node's token range. Adds a
+/// margin, because keys are not spread quite evenly.
 pub(super) fn in_range(order: &RestoreOrder, part: &RestorePart, bytes: u64) -> u64 {
     let Some(keep) = &order.keep else {
         return bytes;

@@ -1,5 +1,5 @@
-//! Saves the store's data to the data volume, so that a restore that replaces the only copy can
-//! roll back.
+//! Saves the store's current data to the data volume before a restore. So a restore can be rolled
+//! back even if it replaces the only copy of the data.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ impl SnapshotService {
         let mut results = self.results();
         if matches!(&results.previous, Some(DataObservation::Coming { restore: of, .. }) if *of == restore)
         {
-            // A save is running already. A second save would write the same file.
+            // Return if a save is running already, because a second save would write the same file.
             return;
         }
         results.previous = Some(DataObservation::Coming {
@@ -44,7 +44,8 @@ impl SnapshotService {
     }
 }
 
-/// Returns the number of keys and of expiring keys.
+/// Saves the store's data to the rollback file. Returns the number of keys, and the number of keys
+/// with a TTL.
 async fn save(
     snapshots: &SnapshotService,
     kind: StoreKind,
@@ -59,8 +60,8 @@ async fn save(
     };
     let path = in_format(site.previous(restore), store.format());
     let counts = store.save(site, &path, &progress).await?;
-    // Sync the directory: the lifecycle next records durably that the data is saved, so the file
-    // name must be durable too.
+    // Sync the directory, so that the file's name is durable. The node's state machine next records
+    // durably that the file exists.
     let directory = fs::File::open(directory).await.map_err(unwritable)?;
     directory.sync_all().await.map_err(unwritable)?;
     Ok((counts.total(), counts.expiring))

@@ -1,5 +1,6 @@
-//! The bucket credentials and encryption keys of backups and restores. Decides whether a missing,
-//! invalid or rotated secret is waited for or retried, and caches the bucket clients.
+//! Keeps the bucket credentials and encryption keys of backups and restores, and caches the bucket
+//! clients. Also decides whether a job waits or retries when a secret is missing, invalid or
+//! rotated.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -13,7 +14,8 @@ use dynomite_snapshot::envelope::EncryptionKey;
 use super::SnapshotService;
 use crate::job_failure::JobFailure;
 
-/// How many bucket clients are cached. The archive, the plugin and the operator each use one.
+/// How many bucket clients are cached. The log archiver, the kubectl plugin and the operator each
+/// use one.
 const KEPT_BUCKETS: usize = 4;
 
 /// A bucket client that is cached, to reuse its connections and its cloud access token.
@@ -31,12 +33,12 @@ impl SnapshotService {
         self.credentials.send_replace(Arc::new(credentials));
     }
 
-    /// Returns `place` with the id of the newest credentials. A Secret usually changes because its
-    /// old keys are about to expire.
+    /// Returns the backup location `place`, changed to refer to the newest credentials. The newest
+    /// are preferred because a Secret usually changes when its old keys are about to expire.
     pub fn with_current_credentials(&self, place: &BackupPlace) -> BackupPlace {
         let mut place = place.clone();
         let held = self.credentials.borrow();
-        // An empty id means that the pod's own identity is used.
+        // Leave an empty id unchanged, because it selects the pod's own cloud identity.
         if let Some(store) = held.stores.get(&place.store)
             && !place.credentials.is_empty()
         {
@@ -45,7 +47,8 @@ impl SnapshotService {
         place
     }
 
-    /// Opens the bucket of `place` with the credentials that the operator sent for it.
+    /// Opens the bucket of the backup location `place`, with the credentials that the operator sent
+    /// for it.
     pub fn open(&self, place: &BackupPlace) -> Result<Bucket, JobFailure> {
         self.open_with(place, self.retry_policy)
     }
@@ -60,7 +63,7 @@ impl SnapshotService {
         Ok(Bucket::open_with(place, store, retry_policy)?)
     }
 
-    /// A cached client for small requests, which time out after `limit`.
+    /// Returns a cached bucket client for small requests, which time out after `limit`.
     pub(super) fn kept_bucket(
         &self,
         place: &BackupPlace,
@@ -111,9 +114,9 @@ impl SnapshotService {
 }
 
 impl JobFailure {
-    /// Makes the failure retryable if the bucket has denied access. The operator was able to read
-    /// the manifest with the same credentials, so they must have been rotated since, and the new
-    /// credentials will arrive.
+    /// Makes the failure retryable if the bucket has denied access. The operator has already read
+    /// the backup's manifest with the same credentials. So they must have been rotated since, and
+    /// the new credentials will arrive.
     #[must_use]
     pub fn retry_if_refused(mut self) -> Self {
         self.retry |= BUCKET_REFUSALS.contains(&self.reason);

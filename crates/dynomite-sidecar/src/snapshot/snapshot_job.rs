@@ -1,4 +1,4 @@
-//! Carries out the order for a snapshot of this node's store.
+//! Takes one snapshot of this node's store, as the operator has requested.
 //!
 //! ```text
 //! Waiting ──inputs ready─▶ Running ──all whole, object complete──▶ Done
@@ -53,8 +53,8 @@ struct SnapshotInputs {
 }
 
 impl SnapshotJob {
-    /// Takes the snapshot and reports the result. `gone` fires if the order is withdrawn, which
-    /// cancels the snapshot.
+    /// Takes the snapshot and reports the result. `gone` fires if the operator withdraws its
+    /// request, which cancels the snapshot.
     pub(super) async fn run(self, gone: oneshot::Receiver<()>) {
         let state = match self.take(gone).await.map(|it| it.map(serde_json::to_value)) {
             Ok(None) => return,
@@ -119,7 +119,8 @@ impl SnapshotJob {
     }
 
     fn update(&self, change: impl FnOnce(&mut SnapshotReport)) {
-        // The order may have changed meanwhile.
+        // Update the report only if it still belongs to this attempt, because the operator may have
+        // requested another snapshot meanwhile.
         if let Some(report) = &mut self.snapshots.results().snapshot
             && (&report.backup, report.attempt) == (&self.order.backup, self.order.attempt)
         {
@@ -127,7 +128,8 @@ impl SnapshotJob {
         }
     }
 
-    /// Waits until all inputs are available. Fails on a permanent error.
+    /// Waits until everything that the snapshot needs is ready, such as the credentials and the
+    /// store. Fails on a permanent error.
     async fn ready(&self) -> Result<SnapshotInputs, JobFailure> {
         let (bucket, key, store) = loop {
             match self.look().await {
@@ -138,8 +140,8 @@ impl SnapshotJob {
             tokio::time::sleep(POLL_INTERVAL).await;
         };
         let position = PositionCheck::prepare(self).await?;
-        // Catch up last, so that the snapshot starts right after the moment at which the node has
-        // caught up.
+        // Wait for the replicas' latest writes as the last step, so that the snapshot starts right
+        // after the node has caught up.
         let catch_up = CatchUp {
             client: self.snapshots.client.get(),
             admin: self.snapshots.site.admin(),
@@ -173,8 +175,8 @@ impl SnapshotJob {
         Ok((bucket, key, store))
     }
 
-    /// The backup location from the newest version of the order. When a Secret changes, its
-    /// credentials get a new id, so waiting for the old id would never succeed.
+    /// The backup location from the newest version of the operator's request. When a Secret
+    /// changes, its credentials get a new id, so waiting for the old id would never succeed.
     fn current_place(&self) -> BackupPlace {
         let view = self.view.borrow();
         let order = view.desired.as_ref().and_then(|it| it.snapshot.as_ref());
@@ -184,7 +186,7 @@ impl SnapshotJob {
 
     async fn proof_lost(&self) -> JobFailure {
         let mut view = self.view.clone();
-        // An error means that the sidecar is shutting down.
+        // Ignore an error, which means that the sidecar is shutting down.
         let _ = view.wait_for(|view| !view.donates).await;
         JobFailure::retryable("ProofLost", "the node's data was no longer proven")
     }
@@ -211,8 +213,9 @@ impl SnapshotJob {
     }
 }
 
-/// The token under which the snapshot is stored: the token at which the node's range ends. After a
-/// rescale it may differ from the id of the node's group, which backups do not record.
+/// The token under which the snapshot is stored, which is the end of the node's hash range. After a
+/// rescale, this may differ from the node's configured token, which only identifies its replica
+/// group. Backups do not record that id.
 fn token_of(desired: &NodeDesired) -> Result<Token, JobFailure> {
     let group = Token(desired.node.token.0);
     let Some(rescale) = &desired.rescale else {

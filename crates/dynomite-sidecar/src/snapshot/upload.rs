@@ -1,4 +1,4 @@
-//! Uploads a snapshot of a store: verify, compress, encrypt, bucket.
+//! Reads a snapshot from a store, and verifies, compresses, encrypts and uploads it.
 
 use dynomite_api::contract::{ClusterRef, Persistence, SnapshotSource};
 use dynomite_bucket::{Bucket, Throttle, Upload};
@@ -18,7 +18,8 @@ use crate::job_failure::JobFailure;
 use crate::site::Site;
 use crate::store::{StoreBackups, StoreBefore};
 
-/// One snapshot of a node's store, or of a scratch store.
+/// The upload of one snapshot. The source is a node's store, or the temporary store of a
+/// point-in-time restore.
 pub struct SnapshotUpload<'a> {
     pub site: &'a Site,
     pub store: &'static dyn StoreBackups,
@@ -36,8 +37,8 @@ pub struct SnapshotUpload<'a> {
     pub started_at: Timestamp,
     pub node: &'a str,
     pub rack: &'a str,
-    /// Called with the raw and the stored bytes so far. The first call comes after the snapshot's
-    /// first bytes have arrived.
+    /// Called with the bytes read from the store and the bytes uploaded so far. The first call
+    /// comes after the snapshot's first bytes have arrived.
     pub progress: &'a (dyn Fn(u64, u64) + Sync),
 }
 
@@ -52,7 +53,7 @@ impl SnapshotUpload<'_> {
         }
     }
 
-    /// Uploads the snapshot, and returns its entry for the manifest. After a failure, call
+    /// Uploads the snapshot, and returns its entry for the backup's manifest. After a failure, call
     /// [`remove`](Self::remove).
     pub async fn run(
         &self,
@@ -170,8 +171,8 @@ impl SnapshotUpload<'_> {
         Err(JobFailure::retryable("StoredDiffers", message))
     }
 
-    /// Describes the snapshot's origin. A saved file has its own replication id and offset, if the
-    /// store had any.
+    /// Describes the node and the replication position that the snapshot comes from. For a saved
+    /// RDB file, the replication id and offset are read from the file, if it has them.
     fn source(&self, sent: &Sent) -> SourceNode {
         let rdb = sent.contents.rdb.as_ref();
         let aux = |name: &str| rdb?.aux.get(name);
@@ -194,7 +195,7 @@ impl SnapshotUpload<'_> {
 }
 
 struct Sent {
-    /// Replication id and offset.
+    /// The snapshot's replication id and offset, if the store has announced them.
     history: Option<(String, u64)>,
     archive: Option<TarFacts>,
     contents: Contents,

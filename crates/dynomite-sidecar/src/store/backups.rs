@@ -1,5 +1,5 @@
-//! The backup interface that each kind of store implements: how the store produces a snapshot, and
-//! how it loads one.
+//! Defines the backup interface that each kind of store implements: how the store produces a
+//! snapshot, and how it loads one.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -40,8 +40,9 @@ pub trait StoreBackups: Sync {
         persistence: Persistence,
     ) -> Result<Box<dyn SnapshotBytes>, JobFailure>;
 
-    /// Saves the store's data at `path`, in the form of a staged backup. The data is renamed to
-    /// `path` only when it is complete and synced. `progress` is called with the bytes so far.
+    /// Saves the store's data at `path`, in the same form as a backup that was downloaded for a
+    /// restore. The data is renamed to `path` only when it is complete and synced. `progress` is
+    /// called with the bytes so far.
     async fn save(
         &self,
         site: &Site,
@@ -58,13 +59,15 @@ pub trait StoreBackups: Sync {
         history: String,
     ) -> io::Result<(Arc<dyn Primary>, u64)>;
 
-    /// The configuration of a store that only verifies this snapshot.
+    /// The configuration file for a temporary (scratch) store, which loads this snapshot only to
+    /// verify it.
     fn scratch_configuration(&self, site: &Site, entry: &Snapshot) -> io::Result<String>;
 
-    /// Checks that the scratch store is not too old for the snapshot.
+    /// Checks that the temporary store's version is not too old for the snapshot.
     async fn check_release(&self, site: &Site, entry: &Snapshot) -> Result<(), JobFailure>;
 
-    /// Compares the scratch store's data with the manifest, and returns the number of keys.
+    /// Compares the temporary store's data with the backup's manifest, and returns the number of
+    /// keys.
     async fn check_loaded(&self, site: &Site, entry: &Snapshot) -> Result<u64, JobFailure>;
 }
 
@@ -75,7 +78,7 @@ pub struct StoreBefore {
     pub(crate) bytes: u64,
     /// The memory that the data uses; `None` if the data is on disk.
     pub(crate) memory: Option<u64>,
-    /// Replication id and offset.
+    /// The store's replication id and offset.
     pub(crate) history: (String, u64),
 }
 
@@ -90,7 +93,8 @@ pub trait SnapshotBytes: Send {
         None
     }
 
-    /// The snapshot's description for the manifest, if the snapshot is a tar stream.
+    /// The snapshot's description for the backup's manifest, if the snapshot is a tar stream
+    /// (Kvrocks).
     fn tar(&self) -> Option<TarFacts> {
         None
     }

@@ -15,7 +15,7 @@ pub(super) fn text(figures: &[Figure], value: impl Fn(&str) -> Option<f64>) -> S
             continue;
         };
         let name = sample.split('{').next().unwrap_or_default();
-        // Writing to a string cannot fail.
+        // Ignore the results of `writeln!`, because writing to a string cannot fail.
         if described != name {
             described = name;
             let kind = if name.ends_with("_total") {

@@ -1,4 +1,4 @@
-//! Replicas that differ in databases 1 to 15.
+//! Tests the comparison of replicas that differ in databases 1 to 15.
 
 use dynomite_protocol::database::Database;
 
@@ -23,7 +23,7 @@ async fn all_databases_are_repaired_once_every_replica_knows_that_it_holds_them(
     let ask = |at, database, line: &str| ask(&replicas, at, database, line);
     let forged =
         String::from_utf8(Database::new(3).unwrap().qualify(b"k").encode().into()).unwrap();
-    // So many keys need several scans.
+    // Use enough keys to need several `SCAN` calls.
     let many: Vec<_> = (0..300).map(|it| format!("{it} 1")).collect();
     for at in 0..3 {
         for database in [0, 3, 16] {
@@ -36,7 +36,8 @@ async fn all_databases_are_repaired_once_every_replica_knows_that_it_holds_them(
     ask(1, 16, "SET k wrong");
     ask(2, 17, "SET k surplus");
 
-    // The third replica answers like a sidecar of an older release, which knows only database 0.
+    // Enable databases 1 to 15 on two replicas only. The third replica then answers like a sidecar
+    // of an older release, which knows only database 0.
     replicas.0[..2].iter().for_each(Replica::hold_databases);
     for (round, differences) in [(1, 1), (2, 4)] {
         ask(2, 0, &format!("SET {forged} surplus"));

@@ -1,4 +1,4 @@
-//! Replicas of Kvrocks, which are compared without any write.
+//! Tests that the comparison of Kvrocks replicas finds their differences, and writes nothing.
 
 use dynomite_rig::stores;
 
@@ -6,7 +6,8 @@ use super::*;
 
 const EVERY_TYPE: &str = include_str!("../../../../dynomite-snapshot/fixtures/every-type.kvrocks");
 
-/// One change for each key. Most changes keep the key's version and its number of elements.
+/// One command for each test key, to make that key differ. Most commands keep the key's internal
+/// version and its number of elements.
 const CHANGES: [&str; 21] = [
     "SET string other",
     "PERSIST expiring",
@@ -72,10 +73,11 @@ async fn a_replica_that_differs_in_any_type_is_outvoted_until_its_next_proof() {
     replicas.0.iter().for_each(|it| it.view.send_modify(prove));
     let outvoted = || [0, 1, 2].map(|at| is_outvoted(&replicas.0[at]));
     let found = replicas.compare(1, true).await;
-    // The three probabilistic types are read only in part.
+    // Expect three skipped keys, because values of the three probabilistic types can be read only
+    // in part.
     assert_eq!((found.compared, found.skipped, found.different), (20, 3, 0));
 
-    // All three replicas differ on this key, so no value has a majority.
+    // Make all three replicas differ on this key, so that no value has a majority.
     replicas.at(0, &["SET", "disputed", "a"]);
     replicas.at(1, &["SET", "disputed", "b"]);
     for line in CHANGES {

@@ -1,4 +1,5 @@
-//! Which value wins in a ring of real engines with a leader.
+//! Tests which value wins when a key differs between the leader and its followers, in a ring of
+//! real engines.
 
 use dynomite_api::contract::COMPARE_VALUE_MAX;
 use dynomite_rig::{Engine, Reply, Ring, Shape, SidecarRing, eventually};
@@ -12,7 +13,8 @@ struct LedRing {
 
 impl LedRing {
     fn start(server: &Path) -> Option<Self> {
-        // Cargo puts the programs beside the folder `build`, which has the tests.
+        // Find the binaries from this test's path. Cargo puts them beside the folder `build`, which
+        // contains the tests.
         let tests = std::env::current_exe().unwrap();
         let build = tests.ancestors().find(|it| it.ends_with("build")).unwrap();
         let programs = SidecarRing::programs(build.to_str()?, server.to_owned())?;
@@ -116,7 +118,8 @@ async fn a_leader_beats_both_followers_only_in_the_keys_that_it_has_written() {
     let reads = ["old", "new"]
         .map(|it| "HGET #hash f; GET #lost; GET #gone; TTL #hash".replace('#', it))
         .join("; ");
-    // Database 1 has the same names, but there the new leader writes the other half of them.
+    // Repeat the reads in database 1, which is number 16 in the store. It has the same key names,
+    // but there the new leader writes the other half of the keys.
     let reads = format!("{reads}; SELECT 16; {reads}");
     let in_both = |text: &str, database: u8, [here, there]: [&str; 2]| {
         let [here, there] = [here, there].map(|it| text.replace('#', it));

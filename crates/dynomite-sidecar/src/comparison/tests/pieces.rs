@@ -1,4 +1,5 @@
-//! Compares large keys, TTLs of hash fields, and consumer groups, on stores without engines.
+//! Tests that a comparison of replicas covers large keys, TTLs of hash fields, and consumer groups.
+//! The tests use stores without engines.
 
 use dynomite_api::contract::Coverage;
 use dynomite_protocol::store::Info;
@@ -61,7 +62,8 @@ async fn releases_encodings_and_documented_differences_cause_no_repair() {
 
 #[tokio::test]
 async fn one_element_of_a_large_key_is_found_and_repaired() {
-    // Two releases are enough: the test above shows that all releases read keys in the same way.
+    // Test only two store versions, because the test above shows that all versions read keys in the
+    // same way.
     for server in stores::each().into_iter().take(2) {
         let replicas = three(&server);
         replicas
@@ -157,8 +159,8 @@ async fn an_earlier_sidecar_gets_the_digests_that_it_computes_itself() {
     replicas.everywhere("SET key abc");
     replicas.at(1, &["SET", "key", "other"]);
     replicas.order(1, true);
-    // Name a leader that stands for a sidecar of an older release, so that none of these sidecars
-    // leads the round.
+    // Let a made-up node lead the comparison, so that none of these sidecars does. The test then
+    // plays that node, as a sidecar of an older release.
     replicas.0[0].view.send_modify(|view| {
         let desired = Arc::make_mut(view.desired.as_mut().unwrap());
         desired.compare.as_mut().unwrap().leader = "earlier".to_owned();
@@ -201,7 +203,7 @@ fn processor_time(store: &mut redis::Connection) -> Duration {
     )
 }
 
-/// Reads a key in pieces, and returns the CPU time of the slowest piece.
+/// Reads a key in pieces (one script call each), and returns the CPU time of the slowest piece.
 async fn longest_piece(store: &Store, key: &str, expected: Coverage) -> Duration {
     let mut own = LocalStore::open(&store.socket(), StoreKind::Redis)
         .await
@@ -219,7 +221,8 @@ async fn longest_piece(store: &Store, key: &str, expected: Coverage) -> Duration
     }
 }
 
-/// The long test tier uses a million elements, and tests every store.
+/// Tests that no single read of a large key blocks the store for long. The long test tier uses a
+/// million elements, and tests every store.
 #[tokio::test]
 async fn no_piece_blocks_a_store_for_100_ms() {
     const MAX_PIECE_DURATION: Duration = Duration::from_millis(100);
@@ -269,8 +272,8 @@ async fn no_piece_blocks_a_store_for_100_ms() {
             ("huge-member", Coverage::Outline),
         ];
         for (key, coverage) in whole.map(|key| (key, Coverage::Whole)).chain(huge) {
-            // The host of a virtual machine can inflate a single measurement, so retry: a piece
-            // that is really slow is slow every time.
+            // Retry a slow measurement, because the host of a virtual machine can inflate it. A
+            // read that is really slow is slow every time.
             let mut longest = Duration::MAX;
             for _ in 0..5 {
                 if longest >= MAX_PIECE_DURATION {

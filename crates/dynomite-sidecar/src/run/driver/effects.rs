@@ -1,4 +1,5 @@
-//! Carries out the lifecycle's effects, and passes its commands on to the tasks.
+//! Carries out the effects that the node's state machine (the lifecycle) requests. Passes slow
+//! commands on to the sidecar's background tasks.
 
 use std::io;
 
@@ -20,7 +21,8 @@ use crate::run::unloadable_files::set_aside;
 use crate::store::{StoreCommand, answer, sockets};
 
 impl Driver {
-    /// Carries out one effect. Some effects have an immediate result.
+    /// Carries out one effect that the node's state machine has requested. Returns an event if the
+    /// result is known at once.
     pub(super) fn carry_out(&mut self, effect: NodeEffect) -> Option<Event> {
         match effect {
             NodeEffect::Render => {
@@ -30,8 +32,8 @@ impl Driver {
                     store,
                     ..desired.clone()
                 };
-                // Write the access file first: an engine that started without it would accept any
-                // client.
+                // Write the engine's file of users and keys first, because an engine that started
+                // without it would accept any client.
                 let rendered = self
                     .write_access()
                     .and_then(|()| disk::render(&self.site, &startable));
@@ -104,9 +106,10 @@ impl Driver {
         } else {
             tracing::debug!(?id, ?command, "command from the lifecycle");
         }
-        // While the store's socket could not be withdrawn from the engine, refuse two commands. A
-        // copy empties the store, and the engine must not read from an empty store. And if the
-        // socket were exposed now, the pending retry of the withdrawal would undo that.
+        // Refuse two commands while the engine can still reach the store, because moving the
+        // store's socket to its private path has failed. `CopyDonor` empties the store, and the
+        // engine must not read from an empty store. `Expose` gives the socket to the engine, and
+        // the pending retry of the move would undo that.
         if let (Some(why), Command::CopyDonor | Command::Expose) = (&self.not_withdrawn, &command) {
             return Some(Event::Failed(id, why.clone()));
         }
@@ -116,7 +119,7 @@ impl Driver {
         let donor = |command| self.donor_commands.try_send((id, command)).is_ok();
         let passed = match command {
             Command::Expose => return Some(answer(id, sockets::expose(&self.site))),
-            // These commands run on the driver's thread: they are only quick renames, and must
+            // Run these commands directly in the main loop. They are only quick renames, and must
             // finish before the store can start again.
             Command::SetAside => return Some(answer(id, set_aside(&self.site, now))),
             Command::KeepFiles => {
@@ -169,7 +172,7 @@ impl Driver {
         (!passed).then(|| Event::Failed(id, "too many commands are queued".to_owned()))
     }
 
-    /// Makes the tunnel serve the data of a restore to the store.
+    /// Sets up a simulated primary, from which the store can copy the data of a restore.
     fn provide(&self, restore: &str, which: WhichData) -> io::Result<Provided> {
         let now = self.clock.now();
         let history = fresh_history(&format!("{} {restore} {now}", self.site.pod_uid));
@@ -184,8 +187,8 @@ impl Driver {
         self.desired.as_ref().map_or_default(|it| it.store.kind)
     }
 
-    /// Queues a request for the store's launcher. If the queue is full, the request is dropped, and
-    /// the lifecycle repeats it later.
+    /// Queues a request to start or stop the store. If the queue is full, the request is dropped,
+    /// and the node's state machine repeats it later.
     fn ask_store_launcher(&self, request: LaunchRequest) {
         if self.store_launches.try_send(request).is_err() {
             tracing::warn!("the store waits until its files are read: check the data volume");

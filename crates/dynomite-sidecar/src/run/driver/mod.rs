@@ -1,8 +1,9 @@
-//! The driver: feeds events to the lifecycle, owns its tasks, and publishes the node's report for
-//! the servers. [`effects`] carries out what the lifecycle decides, and [`paces`] sets how often
+//! Implements the *driver*, the sidecar's main loop. It feeds events to the node's state machine
+//! (the *lifecycle*), starts the background tasks, and publishes the node's report to the HTTP
+//! servers. [`effects`] carries out what the state machine decides, and [`paces`] sets how often
 //! the tasks poll.
 //!
-//! The node applies a new desired document at once, whether or not the document can be saved.
+//! The node applies a new configuration (desired document) at once, whether or not it can be saved.
 
 mod effects;
 mod paces;
@@ -40,14 +41,14 @@ use crate::snapshot::SnapshotService;
 use crate::store::{self, Store, StoreCommand, sockets};
 use crate::{launch, memory_limit, rhythm};
 
-/// Capacity of the queues between the driver and its tasks. Only one command is active at a time;
-/// the rest of the capacity is for commands that the lifecycle has abandoned.
+/// Capacity of the queues between the main loop and its tasks. Only one command is active at a
+/// time. The rest of the capacity is for commands that the node's state machine has abandoned.
 const QUEUE: usize = 16;
-/// How many documents and records may queue for writing to disk.
+/// How many saves of the node's configuration or state may queue for the disk.
 const RECORD_QUEUE: usize = 64;
 
-/// The view is published at least this often, so that its timestamp shows whether the driver is
-/// alive.
+/// The main loop publishes the node's state at least this often, so that the state's timestamp
+/// shows whether the loop is alive.
 const MAX_PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A monotonic clock: the wall time at startup plus the elapsed time.
@@ -71,7 +72,7 @@ impl Clock {
     }
 }
 
-/// Services that run beside the driver.
+/// The services that run beside the sidecar's main loop.
 #[derive(Clone, Debug)]
 pub(super) struct Services {
     pub(super) snapshots: Arc<SnapshotService>,
@@ -92,7 +93,9 @@ pub(super) struct Driver {
     donor_commands: mpsc::Sender<(CommandId, DonorCommand)>,
     gate: Arc<Gate>,
     services: Services,
-    /// The state of a restore's staged data and rollback file, as last sent to the lifecycle.
+    /// The state of a restore's two data sets, as last reported to the node's state machine. The
+    /// first is the downloaded backup, and the second is the node's previous data, saved for a
+    /// rollback.
     data: (DataObservation, DataObservation),
     disk_requests: mpsc::Sender<WriteRequest>,
     paces: Paces,
@@ -102,15 +105,15 @@ pub(super) struct Driver {
     access_files: AccessFiles,
     phase: (NodePhase, Timestamp),
     operator_heard_at: Option<Instant>,
-    /// Why the store's socket could not be withdrawn from the engine. The withdrawal is retried on
-    /// every tick.
+    /// Set while the sidecar fails to cut the engine off from the store, which it does by moving
+    /// the store's socket to a private path. Holds the error. The move is retried on every tick.
     not_withdrawn: Option<String>,
     ended: bool,
 }
 
 impl Driver {
-    /// Resumes the lifecycle from the saved state, and starts the tasks for store, engine, donor
-    /// and disk.
+    /// Restores the node's state machine from the saved state, and starts the tasks for the store,
+    /// the engine, the donor and the disk.
     pub(super) fn new(
         site: Arc<Site>,
         received_inputs: mpsc::Receiver<Input>,
@@ -232,8 +235,9 @@ impl Driver {
 
     /// Runs until the node has left the ring.
     pub(super) async fn run(mut self) {
-        // Report any flaw in the store's files first. A store that kept running while the sidecar
-        // restarted must not count as proven before that is known.
+        // First tell the state machine about any known damage in the store's files. If the store
+        // kept running while the sidecar restarted, the node must not count as proven before that
+        // is known.
         self.handle(Event::Flaw(
             self.store().flaw(&self.site).unwrap_or_default(),
         ));
@@ -279,7 +283,7 @@ impl Driver {
             Input::Replication(ask, begun, answer) => {
                 let now = self.clock.now();
                 let outcome = self.life.may_be_copied(now, &ask.cluster_uid, ask.token);
-                // A failed send is harmless: the peer has disconnected meanwhile.
+                // Ignore a failed send, which only means that the peer has disconnected meanwhile.
                 let _ = answer.send(self.allow_copy(&ask, begun, outcome));
             }
             Input::RemoteReplication(ask, begun, answer) => {
@@ -303,8 +307,8 @@ impl Driver {
         }
     }
 
-    /// Adds a check for free memory to the lifecycle's decision whether a peer may copy this node,
-    /// and logs the result.
+    /// Decides whether a peer may copy this node, and logs the result. `outcome` is the state
+    /// machine's decision, to which this function adds a check for free memory.
     fn allow_copy(
         &self,
         ask: &ReplicationAsk,
@@ -343,15 +347,16 @@ impl Driver {
             .refresh(&self.site, desired, identity, Instant::now())
     }
 
-    /// Rewrites the engine's access file if needed. After a failure, a running engine keeps using
-    /// the previous file, which the operator sees in the node's report.
+    /// Rewrites the engine's file of users and keys if needed. After a failure, a running engine
+    /// keeps using the previous file, and the operator sees that in the node's report.
     fn refresh_access(&mut self) {
         if let Err(error) = self.write_access() {
             tracing::error!(%error, "cannot give the engine its users and keys");
         }
     }
 
-    /// Handles one event, and the events that its effects cause immediately.
+    /// Passes one event to the node's state machine, and carries out the resulting effects. An
+    /// effect may produce further events, which are handled too.
     fn handle(&mut self, event: Event) {
         let mut events = VecDeque::from([event]);
         while let Some(event) = events.pop_front() {
@@ -363,7 +368,8 @@ impl Driver {
         self.show();
     }
 
-    /// Tells the lifecycle when a restore's staged data or rollback file changes state.
+    /// Tells the node's state machine when one of a restore's two data sets changes state. These
+    /// are the downloaded (staged) backup, and the previous data that is saved for a rollback.
     fn poll_restore_data(&mut self) {
         let order = self.desired.as_ref().and_then(|it| it.restore.as_ref());
         let direct = order.is_some_and(|order| order.direct);
@@ -377,8 +383,9 @@ impl Driver {
         self.handle(Event::Data(WhichData::Previous, seen.1));
     }
 
-    /// Adds the tunnel's count of copied bytes to an observation of the store. The store itself
-    /// counts them only when it loads through a file, not in a diskless sync.
+    /// Adds the sidecar's own count of the bytes copied from the donor to an observation of the
+    /// store. The store counts these bytes only when it loads through a file, not in a diskless
+    /// sync.
     fn add_copied(&self, event: &mut Event) {
         if let Event::Store(StoreObservation::Facts(sight)) = event
             && let Some(link) = &mut sight.link
@@ -390,10 +397,11 @@ impl Driver {
         }
     }
 
-    /// Applies a new desired document at once, without waiting for the disk, because a stalled disk
-    /// must not keep the driver from noticing a crash. The sender gets its reply after the save. If
-    /// the save fails, the node still applies the document: after a restart it reports the older
-    /// document, and the operator sends the newest again.
+    /// Applies a new configuration from the operator at once. It does not wait for the disk,
+    /// because a stalled disk must not keep the sidecar from noticing a crash. The sender gets its
+    /// reply after the save. If the save fails, the node still applies the configuration. After a
+    /// restart, the node then reports the older configuration, and the operator sends the newest
+    /// one again.
     fn take_desired(&mut self, mut desired: Box<NodeDesired>, sender: DesiredReply) {
         let held = self.desired.as_deref();
         if let Err(why) = accept(&self.site.pod_uid, held, &desired) {
@@ -402,7 +410,8 @@ impl Driver {
             return;
         }
         keep_access(held, &mut desired);
-        // Queue the document before any record that results from it.
+        // Queue the save of the configuration first, so that it reaches the disk before any node
+        // state that results from it.
         let unkept = match self.disk_requests.try_reserve() {
             Ok(place) => {
                 place.send(WriteRequest::Desired(desired.clone(), sender));
@@ -418,8 +427,9 @@ impl Driver {
             "accepted a desired document"
         );
         self.refresh_access();
-        // The new document may order another restore attempt, which invalidates a direct load
-        // (straight from the bucket) that was prepared for the previous attempt.
+        // Check the restore's data again, because the new configuration may request another restore
+        // attempt. That invalidates a load straight from the bucket that was prepared for the
+        // previous attempt.
         self.poll_restore_data();
         self.handle(Event::Desired(desired));
         if let Some(sender) = unkept {
@@ -428,7 +438,7 @@ impl Driver {
         }
     }
 
-    /// Publishes the view and the tasks' polling intervals, if they have changed.
+    /// Publishes the node's state and the tasks' polling intervals, if they have changed.
     fn show(&mut self) {
         let view = SidecarView {
             report: self.report(),
@@ -494,7 +504,8 @@ impl Driver {
     }
 }
 
-/// Whether the view has changed, or is due for its periodic update.
+/// Whether `view` must be published, because it differs from the last published state `shown`, or
+/// because `shown` is too old.
 fn differs(shown: &SidecarView, view: &SidecarView) -> bool {
     let age = view.report.at.duration_since(shown.report.at);
     if Duration::try_from(age).is_ok_and(|age| age >= MAX_PUBLISH_INTERVAL) {

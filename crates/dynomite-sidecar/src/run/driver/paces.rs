@@ -1,10 +1,10 @@
-//! How often the store and the engine are polled. A task's *pace* is its polling interval and
-//! timeout.
+//! Sets how often the sidecar polls the store and the engine. A task's *pace* is its polling
+//! interval and timeout.
 //!
-//! A node that does not serve yet polls at the lifecycle's short interval, because each check may
-//! let it advance towards serving. But while the node can only wait for a launcher, the operator or
-//! the other process, it polls at the longer interval of health checks. Otherwise waiting pods
-//! would take CPU time from starting pods.
+//! A node that does not serve yet polls at a short interval, because each check may let it advance
+//! towards serving. But sometimes the node can only wait, for a process to start, for the operator,
+//! or for the other process. It then polls at the longer interval of health checks. Otherwise
+//! waiting pods would take CPU time from starting pods.
 
 use std::time::Duration;
 
@@ -15,7 +15,8 @@ use tokio::sync::watch;
 use crate::run::tasks::Pace;
 use crate::store;
 
-/// The timeout and the interval of health checks until the node has a desired document.
+/// The timeout and the interval of health checks until the node has its configuration from the
+/// operator.
 const INITIAL_CHECK_INTERVAL_MS: u32 = 1000;
 
 pub(super) struct Paces {
@@ -40,8 +41,8 @@ impl Paces {
     }
 
     pub(super) fn update(&self, life: &Lifecycle, report: &NodeReport) {
-        // A node that has donors or a home datacenter can make progress without a new desired
-        // document, so it keeps polling quickly.
+        // Poll slowly only if the node must wait for the operator. A node that has donors or a home
+        // datacenter can make progress on its own.
         let needs_document = report.awaiting == Some(Awaiting::DonorOrGrant)
             && life
                 .desired()

@@ -1,4 +1,4 @@
-//! The server of the mutual-TLS port, and its handlers for requests from the operator and from
+//! Serves the sidecar's mutual-TLS port, and handles the requests from the operator and from
 //! administrators.
 
 mod limits;
@@ -33,7 +33,7 @@ use crate::http::{self, Answer, Handled, failure, refusal, wrong_method};
 use crate::peer_client::PeerClient;
 use crate::tunnel::Traffic;
 
-/// Serves the mutual-TLS port; clones serve the same node.
+/// The server of the sidecar's mutual-TLS port. All clones serve the same node.
 #[derive(Clone, Debug)]
 pub(super) struct SecureServer {
     credentials: Certificates,
@@ -49,11 +49,12 @@ pub(super) struct SecureServer {
     pub(super) calls: Calls,
     pub(super) client: PeerClient,
     open_streams: OpenStreams,
-    /// See [`CONFIRM_INTERVAL`]; tests shorten it.
+    /// How often a peer that copies this node must confirm that it is still copying. It is
+    /// [`CONFIRM_INTERVAL`], except in tests.
     pub(super) confirm_interval: Duration,
 }
 
-/// The body of a 409: the report, with the reason.
+/// The body of a 409 response: the reason for the refusal, and the node's status report.
 #[derive(Serialize)]
 struct Conflict<'a> {
     error: String,
@@ -63,7 +64,8 @@ struct Conflict<'a> {
 }
 
 impl SecureServer {
-    /// A server that reaches the driver through `inputs`, and counts copied bytes in `traffic`.
+    /// Creates the server. It reaches the sidecar's main loop through `inputs`, and counts the
+    /// bytes that peers copy in `traffic`.
     pub(super) fn new(
         credentials: Certificates,
         inputs: mpsc::Sender<Input>,
@@ -90,8 +92,8 @@ impl SecureServer {
         }
     }
 
-    /// Serves the port, and keeps channels to the linked datacenters open, until the task is
-    /// cancelled.
+    /// Serves the port, and keeps replication connections to the linked datacenters open, until the
+    /// task is cancelled.
     pub(crate) async fn run(self, listener: TcpListener) {
         let listener = LimitedListener::new(listener, SECURE, SECURE_EACH);
         let serve = |stream, from| self.clone().connection(stream, from);
@@ -228,8 +230,8 @@ impl SecureServer {
         Ok(http::json(StatusCode::OK, &report))
     }
 
-    /// Runs a request to object storage. It continues if the caller disconnects, because it may be
-    /// a write.
+    /// Runs a request to object storage for the operator. The request continues if the caller
+    /// disconnects, because it may be a write.
     async fn bucket(self, request: Request<Incoming>) -> Handled {
         let body = http::body(request, BUCKET_LIMIT).await?;
         let request = http::parse(&body, "send a request of this version")?;
@@ -239,7 +241,8 @@ impl SecureServer {
 
     fn report(&self, identity: &CallerRole) -> Answer {
         if *identity == CallerRole::Operator {
-            // If the queue is full, losing this input is harmless: the operator asks again soon.
+            // Tell the main loop that the operator is running. Ignore a full queue, because the
+            // operator asks again soon.
             let _ = self.inputs.try_send(Input::OperatorHeard);
         }
         let mut report = self.view.borrow().report.clone();
@@ -248,7 +251,7 @@ impl SecureServer {
         http::json(StatusCode::OK, &report)
     }
 
-    /// Asks the driver and waits for its answer.
+    /// Sends a request to the sidecar's main loop, and waits for its answer.
     pub(super) async fn ask<T>(
         &self,
         input: impl FnOnce(oneshot::Sender<T>) -> Input,

@@ -1,5 +1,5 @@
-//! The handlers for requests from other nodes: copies of the store, cutover points, comparisons,
-//! and the engine's state.
+//! Handles the requests from other nodes. They ask for a copy of the store, for the offset at which
+//! to end a copy, for a comparison of keys, or for the engine's state.
 
 use dynomite_api::contract::{COMPARE_BODY_MAX, UPGRADE_REPLICATION};
 use dynomite_lifecycle::CutObservation;
@@ -18,7 +18,7 @@ use crate::peer_client::{HEADER_CLUSTER, HEADER_DONOR, HEADER_NODE, HEADER_TOKEN
 use crate::secure_port::caller::CallerRole;
 use crate::secure_port::copies;
 
-/// The longest value of one of our headers, bytes.
+/// The longest accepted value of a request header that these handlers read, in bytes.
 const HEADER_LIMIT: usize = 253;
 
 const AS_NODES: &str = "ask as the nodes do";
@@ -62,7 +62,8 @@ impl SecureServer {
         Ok(ask)
     }
 
-    /// Returns a cutover point of this node's store, for a peer that is copying the store.
+    /// Returns a cutover point to a peer that is copying this node's store. That is a replication
+    /// offset at which the peer can switch from copying to live writes.
     pub(super) async fn cut(self, headers: &HeaderMap, identity: &CallerRole) -> Handled {
         self.grant(headers, identity).await?;
         match engine::read_cut(self.addresses.admin).await {
@@ -75,7 +76,7 @@ impl SecureServer {
         }
     }
 
-    /// Answers another replica's request during a comparison.
+    /// Answers another replica's request during a key-by-key comparison.
     pub(super) async fn compare(self, request: Request<Incoming>) -> Handled {
         let ask = self.asker(request.headers())?;
         let body = http::body(request, COMPARE_BODY_MAX).await?;
@@ -94,13 +95,13 @@ impl SecureServer {
         }
     }
 
-    /// The addresses in the ring map of this node's engine.
+    /// Returns the addresses of all nodes that this node's engine knows.
     pub(super) async fn ring(self, headers: &HeaderMap) -> Handled {
         self.is_meant(headers)?;
         engine_answer(engine::read_ring(self.addresses.admin).await)
     }
 
-    /// Which writes this node's engine has received by now.
+    /// Returns the sequence numbers of the writes that this node's engine has received so far.
     pub(super) async fn received(self, headers: &HeaderMap) -> Handled {
         self.is_meant(headers)?;
         if !self.view.borrow().donates {

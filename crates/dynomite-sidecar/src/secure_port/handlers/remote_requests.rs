@@ -1,4 +1,4 @@
-//! The handlers for requests from nodes of linked datacenters.
+//! Handles the requests from nodes of linked datacenters.
 
 use std::sync::Arc;
 
@@ -14,7 +14,8 @@ use crate::http::{self, Answer, Handled, refusal};
 use crate::secure_port::caller::CallerRole;
 
 impl SecureServer {
-    /// Upgrades the connection to a channel to this node's engine.
+    /// Upgrades the HTTP connection to a replication connection between the caller and this node's
+    /// engine.
     pub(super) async fn channel(
         self,
         request: Request<Incoming>,
@@ -57,8 +58,8 @@ impl SecureServer {
         Ok(answer)
     }
 
-    /// A reduced report for a node of another datacenter. It contains only this node's proof, which
-    /// that node needs before it copies this node.
+    /// Returns a reduced status report to a node of another datacenter. The report contains only
+    /// this node's proof, which the caller needs before it copies this node.
     pub(super) fn proof(&self) -> Answer {
         let own = &self.view.borrow().report;
         let report = NodeReport {
@@ -68,8 +69,8 @@ impl SecureServer {
         http::json(StatusCode::OK, &report)
     }
 
-    /// Returns when the link of a remote caller is removed from the desired document, or its CAs
-    /// change. Never returns for a local caller.
+    /// Returns when the caller's datacenter is removed from this node's links, or when that
+    /// datacenter's CAs change. Never returns for a caller from this datacenter.
     pub(in crate::secure_port) async fn until_unlinked(&self, link: Option<Arc<DatacenterLink>>) {
         let Some(link) = link else {
             return std::future::pending().await;
@@ -82,7 +83,7 @@ impl SecureServer {
                 .and_then(|it| it.link(&link.datacenter));
             now.is_none_or(|now| now.authorities != link.authorities)
         });
-        // An error means that the driver has exited, and the node is shutting down.
+        // Ignore an error, which means that the sidecar is shutting down.
         let _ = unlinked.await;
     }
 }

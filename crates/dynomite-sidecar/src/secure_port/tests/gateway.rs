@@ -1,5 +1,6 @@
-//! Two rings, "near" and "far", with their own CAs on loopback. The far ring's gateway is a node
-//! that owns another token, so it must relay.
+//! Tests connections between two datacenters. The rings "near" and "far" run on loopback, each with
+//! its own CA. Connections to the far ring arrive at a gateway node that owns another token, so
+//! that node must relay them.
 
 use dynomite_api::Token;
 use dynomite_api::contract::{DatacenterLink, DesiredHome, NodeDesired};
@@ -10,10 +11,10 @@ use crate::gateway::Dialer;
 struct Rings {
     near_ca: Authority,
     far_ca: Authority,
-    /// The document of the calling node.
+    /// The configuration of the calling node, which is in the near ring.
     near: NodeDesired,
     gateway: SocketAddr,
-    /// The views of the far ring's gateway and of its replica.
+    /// The published states of the far ring's gateway node and of its replica.
     views: Vec<watch::Sender<SidecarView>>,
     far_engine: TcpListener,
     far_store: UnixListener,
@@ -74,7 +75,8 @@ impl Rings {
             far_engine.local_addr().unwrap(),
         );
         let behind = listen(gateway.port());
-        // The far ring opens no channels itself, because its link lists zero replicas.
+        // List zero replicas in the far ring's link, so that the far ring opens no connections
+        // itself.
         let replica = document("far", "near", &near_ca, gateway, 0);
         let mut relay = replica.clone();
         relay.node.token = Token(7);
@@ -248,7 +250,8 @@ async fn a_link_that_fails_says_why() {
             |it| it.edit_replica(|desired| desired.log.home = None),
             "spec.home",
         ),
-        // With the relay's document, the replica would relay the connection to itself.
+        // Give the replica the relaying node's configuration. The replica would then relay the
+        // connection to itself, so it must hang up.
         (
             |it| {
                 let relay = it.views[0].borrow().desired.clone().unwrap();

@@ -1,4 +1,5 @@
-//! The mutual-TLS port over real TLS on loopback: authentication and permissions.
+//! Tests authentication and permissions at the sidecar's mutual-TLS port, over real TLS on
+//! loopback.
 
 mod gateway;
 mod replication;
@@ -63,7 +64,8 @@ impl Authority {
         }
     }
 
-    /// The PEM of a certificate and of its key.
+    /// Issues a certificate with these common names. Returns the PEM of the certificate and of its
+    /// key.
     fn sign(&self, names: &[&str], expired: bool) -> (String, String) {
         let key = KeyPair::generate().unwrap();
         let hosts = vec![format!("*.{DOMAIN}")];
@@ -113,8 +115,8 @@ impl Authority {
     }
 }
 
-/// A sidecar's mutual-TLS port. Its driver accepts every request, except for generation 0 and for
-/// the cluster "other".
+/// A node under test, with a real mutual-TLS port and a fake main loop. The fake accepts every
+/// request, except for a configuration of generation 0 and for a peer from the cluster "other".
 pub(crate) struct Node {
     authority: Authority,
     address: SocketAddr,
@@ -123,14 +125,14 @@ pub(crate) struct Node {
     pub(crate) credentials: Certificates,
     store: PathBuf,
     pub(crate) pages: Arc<Pages>,
-    /// The view of the replica that copies this node.
+    /// The published state of the replica that copies this node.
     peer: watch::Sender<SidecarView>,
     dir: TempDir,
 }
 
 const PEER: &str = "ring-dc1-b-0";
 
-/// Serves the port of a node, with the engine at `admin`.
+/// Serves a node's mutual-TLS port. `admin` is the address of the engine's REST port.
 fn serve(
     credentials: &Certificates,
     view: SidecarView,
@@ -176,7 +178,7 @@ fn serve_at(
     (address, view, traffic)
 }
 
-/// The engine's responses: status and body by path.
+/// The fake engine's responses: the status and the body for each path.
 pub(crate) type Pages = Mutex<BTreeMap<&'static str, (u16, String)>>;
 
 /// Starts a fake REST port of an engine, and returns its responses and its address.
@@ -395,16 +397,17 @@ async fn credentials_are_taken_and_never_given_back() {
 #[tokio::test]
 async fn the_common_name_decides_which_paths_are_open() {
     let node = Node::new();
-    // The expected status for these certificates: the operator's, a node's, an unknown common name,
-    // two common names.
+    // Each case lists the expected status for four certificates. These are the operator's, a
+    // node's, one with an unknown common name, and one with two common names.
     let cases = [
         ("PUT", "/v1/desired", [200, 403, 403, 403]),
         ("GET", "/v1/report", [200, 200, 403, 403]),
         ("GET", "/v1/replication", [403, 400, 403, 403]),
         ("GET", "/v1/cut", [403, 400, 403, 403]),
-        // The request's host header names another node.
+        // Expect 409, because the request's `Host` header names another node.
         ("GET", "/v1/ring", [409, 409, 403, 403]),
-        // The body is a desired document, which these paths reject as malformed.
+        // Expect 400, because the test sends a node configuration as the body, which these paths
+        // reject as malformed.
         ("PUT", "/v1/credentials", [400, 403, 403, 403]),
         ("POST", "/v1/bucket", [400, 403, 403, 403]),
         ("PUT", "/v1/calls", [400, 403, 403, 403]),
@@ -481,7 +484,8 @@ async fn a_person_asks_for_a_backup_and_hears_what_the_operator_makes() {
     let call = async |path: &'static str, outcome: CallOutcome| {
         let asked = ask(CN_ADMIN, "GET", path, String::new());
         let operator = async {
-            // The call appears in the operator's report while the administrator waits.
+            // Poll the node's report as the operator would, until the waiting administrator's call
+            // appears in it.
             let call = loop {
                 let report = ask(CN_OPERATOR, "GET", "/v1/report", String::new()).await;
                 let report: NodeReport = serde_json::from_slice(&report.unwrap().1).unwrap();
@@ -566,7 +570,8 @@ async fn a_refused_document_is_answered_with_the_report() {
 
     assert_eq!(put(b"{".to_vec()).await.unwrap().0, StatusCode::BAD_REQUEST);
     let large = put(vec![b' '; 3 * 1024 * 1024]).await;
-    // The server may close while the client still sends.
+    // Accept a connection error too, because the server may close while the client is still
+    // sending.
     assert!(large.is_err() || large.unwrap().0 == StatusCode::PAYLOAD_TOO_LARGE);
 }
 
@@ -589,7 +594,7 @@ async fn certificates_are_read_again_when_they_change() {
     let answer = node.ask(config, request("GET", "/v1/report", "")).await;
     assert_eq!(answer.unwrap().0, StatusCode::OK);
 
-    // Invalid files leave the old credentials in use.
+    // Invalid files must leave the old credentials in use.
     let before = node.credentials.configs().unwrap();
     for file in ["tls.key", "ca.crt", "tls.crt"] {
         fs::write(node.dir.path().join(file), "nothing of use").unwrap();

@@ -1,4 +1,6 @@
-//! Replication streams, cuts and ring maps, from a peer through the mutual-TLS port.
+//! Tests the requests that a peer sends to the mutual-TLS port during its warm-up. The peer asks
+//! for a replication stream, for the offset at which to stop copying, and for the known node
+//! addresses.
 
 use super::*;
 
@@ -33,7 +35,7 @@ async fn a_copy_is_opened_for_a_peer_and_cut_when_it_is_not_proven() {
     assert!(copied.iter().all(|&byte| byte == 7));
     assert_eq!(node.traffic.sent.load(Ordering::Relaxed), 100_000);
 
-    // A command that is not part of replication never reaches the store.
+    // A command that is not part of replication must never reach the store.
     let mut rogue = client.replicate(&node.donor(), &ask()).await.unwrap();
     let (mut untouched, _) = store.accept().await.unwrap();
     rogue.write_all(b"PING\r\nFLUSHALL\r\n").await.unwrap();
@@ -91,7 +93,8 @@ async fn the_certificate_alone_copies_nothing_and_a_copy_ends_with_its_warm_up()
             view.report.copies = copies.map(str::to_owned);
         });
     };
-    // Any holder of the certificate can claim any node name.
+    // The donor must refuse a name that is not one of its replicas, because any holder of the
+    // certificate can claim any node name.
     let unknown = ReplicationAsk {
         node: "ring-dc1-x-0".to_owned(),
         ..ask()
@@ -139,7 +142,8 @@ async fn a_peer_that_may_copy_gets_a_cut() {
         let page = (status, body.to_owned());
         node.pages.lock().unwrap().insert(path, page);
     };
-    // Netflix's engine answers 200 OK for every path.
+    // The fake engine first answers a plain 200 OK, as Netflix's engine does for every path. That
+    // must not count as a cutover point.
     let sight = client.cut(&node.donor(), &ask()).await.unwrap();
     assert!(
         matches!(sight, CutObservation::Unnumbered { .. }),
@@ -154,7 +158,7 @@ async fn a_peer_that_may_copy_gets_a_cut() {
     says("/cut", 200, &serde_json::to_string(&cut).unwrap());
     let sight = client.cut(&node.donor(), &ask()).await.unwrap();
     assert_eq!(sight, CutObservation::Cut(Box::new(cut)));
-    // A temporary refusal, then a refusal because the engine does not number writes.
+    // Test a temporary refusal first, and then a refusal because the engine does not number writes.
     says("/cut", 409, "the store is not connected\n");
     says("/info", 200, r#"{"received": {}}"#);
     let why = client
@@ -209,7 +213,8 @@ async fn a_node_says_where_its_engine_looks_for_the_others() {
     assert!(asked.unwrap_err().to_string().contains("not ring-dc1-b-0"));
 }
 
-/// Starts the tunnel of a node that is warming up, with `node` as its donor.
+/// Starts the tunnel of a node in warm-up, with `node` as its donor. The tunnel is the loopback
+/// proxy through which a store reaches its donor.
 fn tunnel(
     node: &Node,
     view: SidecarView,
@@ -252,7 +257,8 @@ async fn the_tunnel_leads_to_the_donor_of_the_warm_up_and_to_nobody_else() {
         assert!(matches!(read.unwrap(), Ok(0) | Err(_)));
     };
     closed(TcpStream::connect(address).await.unwrap()).await;
-    // The tunnel ignores a donor that the desired document does not list.
+    // The tunnel (the proxy to the donor) must refuse a donor that the node's configuration does
+    // not list.
     view.send_modify(|view| view.donor = Some(fixture::donor("ring-dc1-x-0")));
     closed(TcpStream::connect(address).await.unwrap()).await;
 
@@ -267,7 +273,8 @@ async fn the_tunnel_leads_to_the_donor_of_the_warm_up_and_to_nobody_else() {
     local.read_exact(&mut heard[..4]).await.unwrap();
     assert_eq!(node.traffic.received.load(Ordering::Relaxed), 4);
 
-    // A new address of the same donor does not close the stream, but the end of the warm-up does.
+    // A new address of the same donor must not close the replication stream, but the end of the
+    // warm-up must.
     let moved = Donor {
         address: Some("192.0.2.1".to_owned()),
         ..node.donor()

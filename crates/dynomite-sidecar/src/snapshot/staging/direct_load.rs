@@ -1,5 +1,5 @@
-//! Streams an RDB from the bucket into the store without staging it. Only for an empty store,
-//! which has no data to lose.
+//! Streams an RDB from the bucket straight into the store, without first downloading (staging) it
+//! to the volume. This is only for an empty store, which has no data to lose.
 //!
 //! ```text
 //! object ─▶ unpack, verify ─▶ every piece but the last ─▶ store
@@ -31,11 +31,12 @@ use crate::snapshot::SnapshotService;
 use crate::snapshot::file_writer::Out;
 use crate::store::redis::backup::primary::Play;
 
-/// How many pieces may queue for the store.
+/// How many buffers of data may queue for the store.
 const WAITING: usize = 8;
 
 impl Staging {
-    /// The manifest entry, if the store can load the object unchanged and without staging.
+    /// Returns the backup manifest's entry for the object, if the store can load that object
+    /// unchanged and straight from the bucket.
     pub(super) fn direct<'r>(&self, ready: &'r StagingInputs<'_>) -> Option<&'r Snapshot> {
         match &*ready.parts {
             [part] if self.order.direct && self.keep().is_none() => {
@@ -45,16 +46,16 @@ impl Staging {
         }
     }
 
-    /// Prepares a direct load instead of staging: the data stays in the bucket until the store
-    /// loads it.
+    /// Prepares a load straight from the bucket. Nothing is written to the volume, and the data
+    /// stays in the bucket until the store loads it.
     pub(super) async fn leave(
         &self,
         ready: &StagingInputs<'_>,
         entry: &Snapshot,
     ) -> Result<StagedFile, JobFailure> {
         let counts = entry.counts();
-        // Read the object to find the modules that its keys and indexes need, because the manifest
-        // does not list them.
+        // Read the object to find the Redis modules that its keys and indexes need, because the
+        // backup's manifest does not list them.
         let module_types = if counts.keys.contains_key(&ValueType::Module) {
             self.say(RestoreState::Downloading);
             let nowhere = &mut Nowhere(Vec::new());
@@ -81,7 +82,8 @@ impl Staging {
         })
     }
 
-    /// Returns the module types that appear before the first key of the restore's single object.
+    /// Reads the restore's only object up to its first key, and returns the Redis module types that
+    /// appear there.
     async fn types_before_keys(
         &self,
         ready: &StagingInputs<'_>,
@@ -99,8 +101,8 @@ impl Staging {
                 } else {
                     is_done = source.finish(&mut raw)?.is_some();
                 }
-                // Ignore parse errors: the unpacker verifies the same bytes, and reports their
-                // errors.
+                // Ignore parse errors here, because `source` verifies the same bytes and reports
+                // their errors.
                 let _ = reader.read_all(&std::mem::take(&mut raw), |event| {
                     is_done |= event == RdbEvent::Began(RecordKind::Entry);
                     Ok(())
@@ -124,7 +126,8 @@ impl Out for Nowhere {
     }
 }
 
-/// The data of a restore that was checked, but not staged.
+/// The data of a restore that stays in the bucket, and is streamed to the store when the store asks
+/// for it.
 #[derive(Clone, Debug)]
 pub(crate) struct Direct {
     snapshots: Arc<SnapshotService>,
@@ -169,7 +172,7 @@ impl Source for Direct {
         self.snapshots.worker.spawn(async move {
             let poured = tokio::select! {
                 poured = direct.pour(&full, empty) => poured,
-                // The store has disconnected. It will request a new copy.
+                // Stop, because the store has disconnected. It will request a new copy.
                 () = full.closed() => return,
             };
             if let Err(broken) = poured {
@@ -189,12 +192,12 @@ impl Source for Direct {
 
 type Full = mpsc::Sender<io::Result<Vec<u8>>>;
 
-/// Forwards pieces to the store, but always holds the latest piece back until the next piece
-/// arrives.
+/// Forwards buffers of data to the store, but always holds the latest buffer back until the next
+/// one arrives. So the store gets the last bytes only after all data was verified.
 struct Pipe {
     filling: Vec<u8>,
     held: Vec<u8>,
-    /// How many more bytes are expected, according to the manifest.
+    /// How many more bytes are expected, according to the backup's manifest.
     left: u64,
     full: Full,
     empty: mpsc::Receiver<Vec<u8>>,

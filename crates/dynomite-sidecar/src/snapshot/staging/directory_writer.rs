@@ -20,7 +20,7 @@ pub(super) struct DirectoryWriter {
 }
 
 impl DirectoryWriter {
-    /// Replaces an existing directory.
+    /// Creates the directory into which the files are unpacked. Replaces an existing directory.
     pub(super) async fn create(directory: &Path) -> io::Result<Self> {
         remove_data(directory)?;
         fs::create_dir(directory).await?;

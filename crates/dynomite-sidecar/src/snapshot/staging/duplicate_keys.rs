@@ -16,11 +16,12 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader, BufWriter};
 
 use crate::job_failure::{JobFailure, unwritable};
 
-/// Roughly how many key hashes are in memory at a time (8 MiB). Tests use a small value, to get
-/// several passes with few keys.
+/// Roughly how many key hashes are in memory at a time (8 MiB). Tests use a small value, so that
+/// even a few keys need several passes over the file of hashes.
 const AT_ONCE: u64 = if cfg!(test) { 1 << 12 } else { 1 << 20 };
 
-/// The 64-bit hashes (marks) of keys, in a file that is removed on drop.
+/// A temporary file with the 64-bit hashes (marks) of the restored keys, used to find duplicate
+/// keys. The file is removed on drop.
 pub(super) struct KeyMarks {
     path: PathBuf,
     file: BufWriter<File>,
@@ -65,7 +66,7 @@ impl KeyMarks {
  })
     }
 
-    /// Finds the duplicates. Returns `None` if there are more than `most`.
+    /// Finds the hashes that occur more than once. Returns `None` if there are more than `most`.
     async fn find(mut self, most: usize) -> io::Result<Option<Duplicates>> {
         self.file.flush().await?;
         let passes = self.count.div_ceil(AT_ONCE).max(1);
@@ -82,8 +83,8 @@ impl KeyMarks {
         Ok(Some(found))
     }
 
-    /// Reads and sorts the hashes of one pass. The range of hash values is split evenly into
-    /// `passes` slices.
+    /// Splits the range of hash values evenly into `passes` slices. Reads and sorts the hashes in
+    /// the slice with the number `pass`.
     async fn sorted_slice(&self, pass: u64, passes: u64) -> io::Result<Vec<u64>> {
         let mut file = BufReader::new(File::open(&self.path).await?);
         let mut marks = Vec::new();
@@ -100,7 +101,7 @@ impl KeyMarks {
 
 impl Drop for KeyMarks {
     fn drop(&mut self) {
-        // If this fails, the file is removed later with the restore's other files.
+        // Ignore an error, because the file is then removed later with the restore's other files.
         let _ = std::fs::remove_file(&self.path);
     }
 }

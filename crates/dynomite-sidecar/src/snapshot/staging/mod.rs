@@ -1,15 +1,18 @@
-//! Stages a backup beside the store's data: downloads it, verifies it, and only then renames it.
+//! *Stages* a backup for a restore: downloads it to the data volume, beside the store's data. The
+//! file gets its final name only after it is verified.
 //!
 //! ```text
 //! objects ─▶ unpack, verify ─┬─ all of one ring's part ──────────▶ ID.part ─sync, rename─▶ ID.rdb
 //!                            └─ the keys of this node, merged ──▶
 //! ```
 //!
-//! `ID.rdb` is always complete. `ID.json` records the order for which it was staged, so that a
-//! restarted sidecar need not stage it again. If the store is empty and the manifest gives the
-//! size, the data stays in the bucket until it is loaded ([`direct_load`]).
+//! `ID` is the restore's UID. `ID.rdb` is always complete. `ID.json` records for which request the
+//! file was downloaded, so that a restarted sidecar need not download it again. If the store is
+//! empty and the backup's manifest gives the size, the data stays in the bucket until the store
+//! loads it ([`direct_load`]).
 //!
-//! A tar stream is unpacked into the directory `ID.files` instead ([`directory_writer`]).
+//! A Kvrocks backup is a tar stream, and is unpacked into the directory `ID.files` instead
+//! ([`directory_writer`]).
 
 mod direct_load;
 mod directory_writer;
@@ -53,7 +56,7 @@ pub(super) use placement::{ownership, placement};
 /// Interval between two checks for missing credentials or encryption keys.
 const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(500);
 
-/// Bytes of an object that are unpacked at once.
+/// How many bytes of a downloaded object are unpacked at once.
 const PIECE: usize = 256 << 10;
 
 pub struct Staging {
@@ -62,7 +65,8 @@ pub struct Staging {
     pub placement: Placement,
 }
 
-/// The content of `ID.json`.
+/// Describes a backup that was downloaded for a restore. It is saved beside the data as `ID.json`,
+/// so that a restarted sidecar can reuse the download.
 #[derive(Serialize, Deserialize)]
 pub struct StagedFile {
     digest: String,
@@ -73,27 +77,27 @@ pub struct StagedFile {
     elsewhere: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     expired: Option<u64>,
-    /// Whether a downloaded object is marked as a snapshot of the first group, which holds
-    /// databases 1 to 15.
+    /// Whether a downloaded object is marked as a snapshot of the ring's first replica group, which
+    /// holds databases 1 to 15.
     #[serde(default)]
     pub is_first_group: bool,
-    /// The data types in the objects that a store can load only if it has the module that defines
-    /// them.
+    /// The data types in the backup that Redis modules define. A store can load these types only if
+    /// it has the modules.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub module_types: BTreeSet<String>,
-    /// The number of keys in the objects that are outside database 0.
+    /// The number of the backup's keys that are outside database 0.
     #[serde(default)]
     other_keys: u64,
 }
 
-/// One object of the order, with its manifest entry and encryption key.
+/// One backup object to restore, with its entry in the backup's manifest and its encryption key.
 struct Part<'a> {
     ordered: &'a RestorePart,
     entry: Option<Snapshot>,
     key: Option<EncryptionKey>,
 }
 
-/// The keys that one pass over the objects has written.
+/// Statistics about the keys that one download of all backup objects has written.
 #[derive(Default)]
 struct Written {
     counts: Counts,
@@ -112,8 +116,8 @@ pub struct StagingInputs<'a> {
 }
 
 impl Staging {
-    /// Stages the data and reports the result. `gone` fires if the order is withdrawn, which
-    /// cancels the staging.
+    /// Downloads the restore's data and reports the result. `gone` fires if the operator withdraws
+    /// its request, which cancels the download.
     pub(super) async fn run(self, mut gone: oneshot::Receiver<()>) {
         let outcome = tokio::select! {
             outcome = self.stage_for_store() => outcome,
@@ -134,8 +138,8 @@ impl Staging {
         self.say(state);
     }
 
-    /// Stages the data, and checks that the store can load it. The store itself would notice a
-    /// missing module only after it has dropped its old data.
+    /// Downloads the restore's data, and checks that the store can load it. The store itself would
+    /// notice a missing Redis module only after it has dropped its old data.
     async fn stage_for_store(&self) -> Result<StagedFile, JobFailure> {
         let staged = self.stage().await?;
         check_types(&self.snapshots.site, &staged.module_types).await?;
@@ -146,7 +150,8 @@ impl Staging {
     fn tell(&self, change: impl FnOnce(&mut RestoreReport)) {
         let mut results = self.snapshots.results();
         let report = results.restore.as_mut();
-        // The order may have changed meanwhile.
+        // Update the report only if it still belongs to this restore, because the operator may have
+        // requested another restore meanwhile.
         if let Some(report) = report.filter(|report| report.restore == self.order.restore) {
             change(report);
         }
@@ -180,7 +185,8 @@ impl Staging {
         self.file().with_extension("json")
     }
 
-    /// Stages the data. Waits for missing credentials and keys.
+    /// Downloads and verifies the restore's data, unless an earlier attempt has done that. Waits
+    /// for missing credentials and encryption keys.
     pub async fn stage(&self) -> Result<StagedFile, JobFailure> {
         if let Some(note) = self.staged_before().await {
             self.tell(|report| report.expired = note.expired);
@@ -213,13 +219,14 @@ impl Staging {
         fs::rename(self.part_file(), self.file())
             .await
             .map_err(unwritable)?;
-        // The rename is durable only after the directory is synced.
+        // Sync the directory, because only that makes the rename durable.
         let directory = File::open(&directory).await.map_err(unwritable)?;
         directory.sync_all().await.map_err(unwritable)?;
         Ok(note)
     }
 
-    /// Writes `ID.part`. Returns the result of [`Self::write`], and the bytes on the volume.
+    /// Downloads the data to the temporary path `ID.part`. Returns statistics about the written
+    /// keys, and the data's size on the volume.
     async fn download(
         &self,
         ready: &StagingInputs<'_>,
@@ -241,8 +248,8 @@ impl Staging {
         let mut out = FileWriter::create(&part).await.map_err(unwritable)?;
         let mut written = self.write(ready, Duplicates::new(), &mut out).await?;
         if !written.duplicates.is_empty() {
-            // Download again to resolve the duplicates. They are rare, so that is better than
-            // keeping all key names in memory.
+            // Download everything again, to resolve the keys that occur in several objects. Such
+            // keys are rare, so a second download is better than keeping all key names in memory.
             out.close().await.map_err(unwritable)?;
             out = FileWriter::create(&part).await.map_err(unwritable)?;
             written = self.write(ready, written.duplicates, &mut out).await?;
@@ -250,7 +257,8 @@ impl Staging {
         Ok((written, out.close().await.map_err(unwritable)?))
     }
 
-    /// Waits until all inputs are available. Fails on a permanent error.
+    /// Waits until the credentials and encryption keys for the download are available. Fails on a
+    /// permanent error.
     async fn ready(&self) -> Result<StagingInputs<'_>, JobFailure> {
         loop {
             let waits = match self.look() {
@@ -266,7 +274,8 @@ impl Staging {
         }
     }
 
-    /// Collects the inputs. A retryable failure names the missing input.
+    /// Validates the restore request, and collects the bucket client and the encryption keys. A
+    /// retryable failure says what is still missing.
     pub fn look(&self) -> Result<StagingInputs<'_>, JobFailure> {
         let order = &self.order;
         if order.parts.is_empty() || (order.keep.is_none() && order.parts.len() > 1) {
@@ -291,8 +300,8 @@ impl Staging {
                 key,
             });
         }
-        // The output has the RDB version of its first source, so the newest version must come
-        // first.
+        // Sort the newest RDB version first, because the merged file gets the version of its first
+        // source.
         parts.sort_by_key(|part| std::cmp::Reverse(part.entry.as_ref().map(|entry| entry.rdb)));
         let bucket = self.snapshots.open(&order.place)?;
         Ok(StagingInputs { bucket, parts })
@@ -307,8 +316,8 @@ impl Staging {
         opened.unwrap_or_else(|| ready.bucket.clone())
     }
 
-    /// Writes the keys of all parts that this node keeps. `duplicates` are the duplicate keys that
-    /// an earlier pass has found, if any.
+    /// Downloads all backup objects, and writes the keys that belong to this node to `out`.
+    /// `duplicates` are the duplicate keys that an earlier download has found, if any.
     async fn write(
         &self,
         ready: &StagingInputs<'_>,
@@ -320,16 +329,17 @@ impl Staging {
         let mut done = 0;
         let is_second_pass = !duplicates.is_empty();
         if is_second_pass {
-            // Keep counting bytes upwards, because the operator would interpret a lower count as a
-            // restart of the sidecar.
+            // Continue the byte count of the first download, because the operator would interpret a
+            // lower count as a restart of the sidecar.
             self.tell(|report| {
                 done = report.bytes;
                 report.bytes_total = Some(done.saturating_mul(2));
             });
         }
         let mut keep = self.keep().map(|keep| Keep { duplicates, ..keep });
-        // The snapshots of one ring never share a key of database 0. They may share keys of other
-        // databases, and imported files may share any key.
+        // Record key hashes only if the objects can have duplicate keys. The snapshots of one ring
+        // never share a key of database 0, but may share keys of other databases. Imported files
+        // may share any key.
         let with_others = ready
             .parts
             .iter()
@@ -391,8 +401,9 @@ impl Staging {
                 check_placement(part, before, keep.as_ref().and_then(Keep::so_far))?;
             }
         }
-        // If the old ring may have ignored hash tags, a file of another token contributes only a
-        // few keys. That is too few for a check of its own, so check all such files together.
+        // If the old ring may have ignored hash tags, check the placement of keys for all files
+        // together. A file of another token then contributes only a few keys, which is too few for
+        // a check of its own.
         if let Some(part) = ready.parts.last().filter(|part| part.ordered.untagged) {
             check_placement(part, Some((0, 0)), keep.as_ref().and_then(Keep::so_far))?;
         }
@@ -423,7 +434,7 @@ impl Staging {
     }
 }
 
-/// Slices a large piece, so that each processing step is short.
+/// Splits a large chunk of downloaded data into slices, so that each processing step is short.
 fn slices(piece: Option<Bytes>) -> impl Iterator<Item = Bytes> {
     let mut rest = piece.unwrap_or_default();
     std::iter::from_fn(move || {
@@ -432,7 +443,8 @@ fn slices(piece: Option<Bytes>) -> impl Iterator<Item = Bytes> {
     })
 }
 
-/// The buffer to unpack into. Without a filter, that is the output itself.
+/// The buffer to unpack into. That is `raw` if the keys must be filtered, and otherwise the
+/// output's own buffer.
 fn unpacked<'a>(
     keep: Option<&Keep>,
     raw: &'a mut Vec<u8>,
@@ -441,7 +453,7 @@ fn unpacked<'a>(
     if keep.is_some() { raw } else { out.buffer() }
 }
 
-/// Passes the unpacked data through the filter, if any, to the output.
+/// Passes the unpacked data to the output, through the key filter if there is one.
 async fn give(
     keep: &mut Option<Keep>,
     raw: &mut Vec<u8>,
@@ -454,7 +466,8 @@ async fn give(
     out.pass().await
 }
 
-/// Records the hashes of the kept keys, if the files may share keys.
+/// Records the hashes of the keys that passed the filter, if the restore's files must be checked
+/// for duplicate keys.
 async fn note(keep: &mut Option<Keep>, marks: &mut Option<KeyMarks>) -> Result<(), JobFailure> {
     let filter = keep.as_mut().and_then(|keep| keep.filter.as_mut());
     match (filter, marks) {
@@ -470,7 +483,7 @@ impl Part<'_> {
             .is_none_or(|it| Counts::from_database(&it.keys, 1) > 0)
     }
 
-    /// Whether the part comes from a store outside any ring.
+    /// Whether this object is an RDB file from a standalone store, rather than from a ring.
     fn is_foreign(&self) -> bool {
         self.entry.is_none() && self.ordered.owned.is_none()
     }
@@ -483,16 +496,16 @@ pub fn read_entry(entry: &serde_json::Value) -> Result<Snapshot, JobFailure> {
     })
 }
 
-/// A digest of the fields that determine the staged data. A new attempt with the same digest reuses
-/// the file.
+/// A digest of those fields of a restore request that determine the downloaded data. A new attempt
+/// with the same digest reuses the downloaded file.
 pub fn digest(order: &RestoreOrder) -> String {
-    // Of the location, only the backup store's name counts: another endpoint or credential leads to
-    // the same objects.
+    // Of the backup's location, include only the backup store's name. Another endpoint or other
+    // credentials still lead to the same objects.
     let content = (&order.place.store, &order.parts, &order.keep, order.direct);
-    // Structs and strings always serialise.
+    // Ignore the error, because structs and strings always serialise.
     let mut bytes = serde_json::to_vec(&content).unwrap_or_default();
-    // These fields are appended only if set, so that files staged by a sidecar of an older release
-    // keep their digest.
+    // Append these fields only if they are set, so that files downloaded by a sidecar of an older
+    // release keep their digest.
     if order.remove_expiry {
         bytes.extend_from_slice(b"removeExpiry");
     }

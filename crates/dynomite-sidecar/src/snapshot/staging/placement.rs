@@ -1,5 +1,5 @@
-//! Filters a backup's parts down to the keys of this node, and checks that the old ring mapped keys
-//! to tokens in the same way as this ring.
+//! Filters a backup down to the keys that belong to this node. Also checks that the backup's ring
+//! mapped keys to tokens in the same way as this ring.
 
 use dynomite_api::contract::{
     FAILURE_NOT_WHOLE, RestorePart, RestoredDatabases, SettingsByName, TokenRange,
@@ -15,13 +15,14 @@ use jiff::Timestamp;
 use super::{Part, Staging, read_entry};
 use crate::job_failure::JobFailure;
 
-/// If more than one in this many keys is outside its file's token range, those keys cannot be mere
-/// leftovers from earlier token ranges. The old ring must have placed keys differently.
+/// An imported file is rejected if more than one in this many keys is outside the file's token
+/// range. So many keys cannot be mere leftovers from earlier token ranges. The old ring must have
+/// mapped keys to tokens differently.
 const STRAYS_PART: u64 = 4;
 
 pub(super) struct Keep {
     pub(super) placement: Placement,
-    /// `None` keeps every key.
+    /// The hash range of the keys to keep. `None` keeps every key.
     pub(super) target: Option<Ownership>,
     pub(super) share: DatabaseShare,
     pub(super) duplicates: Duplicates,
@@ -30,8 +31,9 @@ pub(super) struct Keep {
 }
 
 impl Keep {
-    /// The counts so far of keys that were kept because of their token, and of *strays*: keys that
-    /// their source node did not own.
+    /// Two counts so far. The first counts the keys that were kept because they are in this node's
+    /// token range. The second counts the *strays*, which are keys outside the token range of the
+    /// node that they came from.
     pub(super) fn so_far(&self) -> Option<(u64, u64)> {
         let filtered = self.filter.as_ref()?.so_far();
         Some((filtered.placed, filtered.strays))
@@ -67,9 +69,10 @@ impl Keep {
     }
 }
 
-/// Checks that the keys of a file without a manifest belong to the file's token. If they do not,
-/// the old ring placed keys differently from this ring. A few keys outside the range are allowed,
-/// because they may be left over from earlier token ranges of the old ring.
+/// Checks that the keys of an imported RDB file, which has no backup manifest, belong to the file's
+/// token. If they do not, the old ring mapped keys to tokens differently from this ring. A few keys
+/// outside the range are allowed, because they may be left over from earlier token ranges of the
+/// old ring.
 pub(super) fn check_placement(
     part: &Part<'_>,
     before: Option<(u64, u64)>,
@@ -118,7 +121,7 @@ impl Staging {
         }
     }
 
-    /// Whether an object may have a database that this node leaves out or renumbers.
+    /// Whether a backup object may contain a database that this node leaves out or renumbers.
     fn changes_databases(&self, part: &RestorePart) -> bool {
         let changes = |number| {
             self.share()
@@ -131,7 +134,8 @@ impl Staging {
         }
     }
 
-    /// The filter for the keys, unless the object is loaded as it is.
+    /// The filter that selects and changes the restored keys. `None` if the backup is loaded as it
+    /// is.
     pub(super) fn keep(&self) -> Option<Keep> {
         let order = &self.order;
         let changes_databases = || order.parts.iter().any(|it| self.changes_databases(it));

@@ -1,4 +1,5 @@
-//! Checks an object of a restore: its size before the download, and its content while it is unpacked.
+//! Checks a backup object for a restore: its size before the download, and its content while it is
+//! unpacked.
 
 use dynomite_api::contract::{FAILURE_DIGEST_DIFFERS, FAILURE_NO_SUCH_OBJECT};
 use dynomite_snapshot::contents::Contents;
@@ -10,10 +11,11 @@ use super::{Part, Staging, StagingInputs};
 use crate::job_failure::JobFailure;
 use crate::snapshot::restore_room;
 
-/// Unpacks and verifies one object.
+/// Decrypts, decompresses and verifies one backup object.
 pub(super) enum Unpacker {
     Ours(Box<SnapshotDecoder>),
-    /// A file without a manifest, verified only by its own structure and checksum.
+    /// A plain RDB file, which has no backup manifest. It is verified only by its own structure and
+    /// checksum.
     Foreign(Option<Box<Verifier>>),
 }
 
@@ -64,7 +66,8 @@ fn damaged(error: transfer::TransferError) -> JobFailure {
 }
 
 impl Staging {
-    /// Estimates the bytes to write, and reports the bytes to read.
+    /// Returns an estimate of the bytes that the restore writes to the volume. Also puts the total
+    /// size of the download into the node's report.
     pub(super) async fn total(&self, ready: &StagingInputs<'_>) -> Result<u64, JobFailure> {
         let (mut read, mut written) = (0_u64, 0_u64);
         for part in &ready.parts {

@@ -1,4 +1,5 @@
-//! Archives synthetic backlogs into an S3 server with injected faults.
+//! Tests the upload of the log of writes. The tests use synthetic replication backlogs, and an S3
+//! server with injected faults.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -29,8 +30,8 @@ use crate::snapshot::{SnapshotService, archive};
 fn at(number: u64) -> OrderPosition {
     OrderPosition {
         history: 7,
-        // With such a repetitive number, the store compresses the applied position when it saves
-        // it.
+        // Use a repetitive number, so that the store compresses its log position when it saves a
+        // snapshot.
         base: 1_111_111_111_111_111_111,
         term: Term {
             counter: 1,
@@ -41,8 +42,8 @@ fn at(number: u64) -> OrderPosition {
     }
 }
 
-/// Adds a backlog file whose entries each have `bytes` bytes of effects. Each entry's timestamp, in
-/// seconds, equals its number.
+/// Adds a file to the replication backlog, with one log entry for each of `numbers`. Each entry has
+/// `bytes` bytes of writes, and its timestamp in seconds equals its number.
 fn commit(site: &Site, numbers: RangeInclusive<u64>, bytes: usize, layout: u64) {
     commit_effects(site, numbers, &vec![b'x'; bytes].into(), layout);
 }
@@ -91,7 +92,7 @@ struct Replica {
 }
 
 impl Replica {
-    /// Starts a replica whose backlog contains entry 1.
+    /// Starts a replica whose replication backlog contains log entry 1.
     fn start(server: &S3, role: OrderRole, interval: u32) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let site = crate::fixture::site_in(directory.path());
@@ -131,7 +132,8 @@ impl Replica {
         }
     }
 
-    /// Waits until the archive reaches entry `number`, and returns the chain's name.
+    /// Waits until the archive reaches log entry `number`. Returns the name of the chain (gap-free
+    /// run of entries) that has it.
     async fn reaches(&self, number: u64) -> String {
         let report = self.until(|it| {
             it.chain
@@ -147,7 +149,8 @@ impl Replica {
     }
 }
 
-/// The oldest chain, the last entry of its head, and the bytes of effects in its segments.
+/// Reads the oldest chain (gap-free run of log entries) from the bucket. Returns the chain, the
+/// number of its last entry, and the total bytes of its writes.
 fn stored(server: &S3) -> (Chain, u64, usize) {
     let objects = server.inside().objects.clone();
     let chain = objects

@@ -1,4 +1,5 @@
-//! A node that lags behind its replicas takes no snapshot until it has received their writes.
+//! Tests that a node that lags behind its replicas takes no snapshot until it has received their
+//! writes.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -15,7 +16,7 @@ use crate::peer_client::PeerClient;
 use crate::secure_port::tests::{Node, Pages, engine};
 use crate::snapshot::catch_up::{CatchUp, Moment};
 
-/// This node's engine, and a replica.
+/// The test setup: this node's fake engine, and another replica.
 struct ReplicaPair {
     replica: Node,
     client: PeerClient,
@@ -26,7 +27,7 @@ struct ReplicaPair {
 }
 
 impl ReplicaPair {
-    /// A token with `replicas` replicas in total, of which only one other replica answers.
+    /// Sets up a token with `replicas` replicas in total. Only one of the other replicas answers.
     fn new(replicas: u8) -> Self {
         let replica = Node::new();
         let client = PeerClient::new(replica.credentials.clone());
@@ -67,7 +68,7 @@ impl ReplicaPair {
     }
 }
 
-/// Makes the fake engine report that it has received the writes of one coordinator up to number
+/// Makes the fake engine report that it has received one node's writes up to the sequence number
 /// `last`.
 fn receives(engine: &Pages, last: u64) {
     let info = json!({"received": {"c": {"last": last}}}).to_string();
@@ -83,7 +84,8 @@ async fn a_snapshot_waits_for_what_the_replicas_have() {
     let moment = ring.catch_up(0, TEST_TIMEOUT).await.expect("it has all");
     assert_eq!(moment.doubt, None);
     assert!(!ring.has_waited(), "it begins at once");
-    // Two writes are still in flight, and the replica receives more meanwhile.
+    // Let this node lag by two writes. While it waits for them, the replica receives more writes,
+    // for which this node must not wait.
     receives(&ring.own, 7);
     let arrives = async {
         while !ring.has_waited() {

@@ -12,10 +12,11 @@ use super::measure::{Meter, as_launched, memory};
 use crate::copy_stream::FileSource;
 use crate::fixture::real_store::{Store, connect, contents, fill};
 
-/// A sidecar may use 64 MiB, however large the data is. This limit (MiB) excludes the binary, which
-/// is much larger in tests than in a release.
+/// The memory limit that these tests check, in MiB. A sidecar may use 64 MiB, however large the
+/// data is. This limit leaves out the binary, which is much larger in tests than in a release.
 const MEMORY: f64 = 54.0;
-/// In an unoptimised build, encrypting 100 MB takes minutes while the cluster tests run too.
+/// The timeout of these tests. In an unoptimised build, encrypting 100 MB takes minutes while the
+/// cluster tests run too.
 const LARGE_TEST_TIMEOUT: Duration = Duration::from_mins(10);
 /// A script that writes 100 MB that no store can compress.
 const HUGE: &str = r"

@@ -1,8 +1,8 @@
 //! Measures how fast a large snapshot is taken and loaded, next to baselines in the same run.
 //!
-//! `cargo xtask bench snapshot` starts the object storage, sets the parameters in a variable, and
-//! reads the line that this test prints. The process runs only sidecar code, so its memory is a
-//! sidecar's memory.
+//! `cargo xtask bench snapshot` starts the object storage, passes the parameters in an environment
+//! variable, and reads the line that this test prints. The process runs only sidecar code, so its
+//! memory use is that of a sidecar.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -24,7 +24,7 @@ use crate::copy_stream::{FileSource, Source};
 
 /// The environment variable that tells the process that it runs only this test.
 const ALONE: &str = "DYNOMITE_TEST_ALONE";
-/// The environment variable with the parameters.
+/// The environment variable with the benchmark's parameters.
 const WANTED: &str = "DYNOMITE_BENCH_SNAPSHOT";
 /// A timeout that is longer than any step takes, even on a busy machine.
 const STEP_TIMEOUT: Duration = Duration::from_mins(10);
@@ -58,7 +58,7 @@ pub(super) struct Cost {
     written: u64,
 }
 
-/// The results of one round. Plain numbers are seconds.
+/// The results of one run of all measurements. Plain numbers are seconds.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Round {
@@ -76,7 +76,7 @@ struct Round {
     warm: f64,
     /// Staging: downloading and verifying the snapshot beside the store's data.
     staged: Cost,
-    /// Staging a snapshot from a directory on the same disk.
+    /// Staging a snapshot from a directory on the same disk, instead of from a bucket.
     near: Cost,
     /// Loading the staged file into a running store.
     loaded: Cost,
@@ -111,7 +111,8 @@ pub(super) fn as_launched(name: &str, test: fn()) {
     assert!(done.status.success() && said.contains("1 passed"), "{told}");
 }
 
-// Two threads: one blocks on the clients of stores while the other acts as a donor.
+// Use two threads, because one blocks on requests to the stores while the other acts as their
+// primary.
 #[tokio::main(worker_threads = 2)]
 async fn measure() {
     let wanted = std::env::var(WANTED).expect("it was there");
@@ -232,7 +233,8 @@ impl Measure {
         }
     }
 
-    /// Removes the staged files, so that their removal is not measured in the next step.
+    /// Removes the downloaded files of a restore, so that their removal is not measured in the next
+    /// step.
     async fn remove_staged(&self) {
         self.bench.orders_nothing();
         while !self.bench.restore_files().is_empty() {
@@ -240,7 +242,8 @@ impl Measure {
         }
     }
 
-    /// Measures a restore from a directory, first with staging and then without.
+    /// Measures a restore from a directory. The first cost is that of copying the backup to the
+    /// volume, and the second that of loading it straight into a store.
     async fn restore_from_directory(&mut self, number: usize) -> (Cost, Cost) {
         let directory = tempfile::tempdir().expect("a directory");
         let place = BackupPlace {
@@ -275,7 +278,8 @@ impl Measure {
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .status();
-        // After the dump, redis-cli fails to sync `/dev/null`.
+        // Ignore the exit status for `/dev/null`, because redis-cli fails to sync that file after
+        // the dump.
         let nowhere = to == Path::new("/dev/null");
         assert!(done.expect("redis-cli is there").success() || nowhere);
         begin.elapsed().as_secs_f64()
@@ -285,7 +289,7 @@ impl Measure {
         let begin = Instant::now();
         let done = Command::new(&self.wanted.rclone)
                 .args(["copyto", "--s3-provider", "Other", "--s3-no-check-bucket"])
-                // Upload again, even if an earlier round left the same file.
+                // Upload again, even if an earlier run left the same file.
                 .arg("--ignore-times")
                 .args([
                     "--config",
@@ -293,7 +297,7 @@ impl Measure {
                     "--s3-endpoint",
                     &self.wanted.endpoint,
                 ])
-                // With this variable set, rclone fails whatever the endpoint is.
+                // Unset this variable, because rclone fails with it whatever the endpoint is.
                 .env_remove("AWS_CA_BUNDLE")
                 .env("RCLONE_S3_ACCESS_KEY_ID", &self.wanted.access_key)
                 .env("RCLONE_S3_SECRET_ACCESS_KEY", &self.wanted.secret_key)
@@ -307,7 +311,8 @@ impl Measure {
     async fn snapshot(&mut self, change: impl FnOnce(&mut SnapshotOrder)) -> (Snapshot, Cost) {
         self.attempt += 1;
         let (attempt, place) = (self.attempt, self.place.clone());
-        // The previous replica may still be connected, and would delay the snapshot.
+        // Wait until the store has no replica, which `info` does. The previous replica may still
+        // be connected, and would delay the snapshot.
         self.bench.info("used_memory").await;
         let meter = Meter::start();
         self.bench.order(|order| {
@@ -362,8 +367,8 @@ impl Measure {
         cost
     }
 
-    /// Measures a load of the staged file, with the sidecar acting as the primary of a running,
-    /// empty store.
+    /// Measures how long a running, empty store takes to load the downloaded file, with the sidecar
+    /// acting as its primary.
     async fn load(&self, number: usize) -> Cost {
         let store = real_store::Store::start(&self.server, &[]);
         let file = self.bench.site().staged(&format!("r{number}"));

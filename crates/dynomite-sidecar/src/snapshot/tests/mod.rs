@@ -1,5 +1,5 @@
-//! Takes snapshots of a real store into an S3 server with injected faults. Without a `redis-server`
-//! or `valkey-server` on the machine, the tests report that and check nothing.
+//! Tests snapshots of a real store, which are uploaded to an S3 server with injected faults.
+//! Without a `redis-server` or `valkey-server` on the machine, the tests say so and check nothing.
 
 mod archiver;
 mod lagging_node;
@@ -106,7 +106,7 @@ async fn a_failed_upload_names_its_reason_and_leaves_nothing() {
     assert_eq!(failure(&state), ("NoSuchBucket", false));
     let forks = bench.info("sync_full").await;
     assert_eq!(forks, "4", "a bucket that is not there costs no fork");
-    // A storage that confirms the upload but stores nothing.
+    // The snapshot must fail if the storage confirms the upload but stores nothing.
     bench.server.inside().forgetful = true;
     bench.order(|order| order.attempt = 11);
     let state = bench.ended().await;
@@ -142,7 +142,8 @@ async fn a_file_of_yesterday_is_no_snapshot_of_today() {
     };
     let directory = bench.site().data_dir.join("store");
     let file = directory.join("dump.rdb");
-    // The store reports success, but has saved into a directory that was renamed.
+    // Rename the store's directory, and put an old file in its place. The store then reports
+    // success, but saves elsewhere.
     let elsewhere = directory.with_file_name("elsewhere");
     std::fs::rename(&directory, &elsewhere).expect("can be renamed");
     std::fs::create_dir(&directory).expect("can be made");
@@ -152,7 +153,7 @@ async fn a_file_of_yesterday_is_no_snapshot_of_today() {
     assert_eq!(failure(&state), ("SaveFailed", true), "{state:?}");
     assert!(format!("{state:?}").contains("its RDB file is unchanged"));
     assert!(elsewhere.join("dump.rdb").exists(), "it has saved");
-    // The store's directory is deleted, so it cannot save at all.
+    // Delete the store's directory, so that the store cannot save at all.
     std::fs::remove_dir_all(&elsewhere).expect("can be removed");
     for (attempt, of_yesterday) in [(1, true), (2, false)] {
         if !of_yesterday {
@@ -187,8 +188,8 @@ async fn a_store_that_has_no_memory_for_a_copy_or_writes_one_is_not_asked_for_an
     bench.nothing_is_left().await;
 }
 
-/// The free space is checked before a save, because a store with a full volume accepts no more
-/// writes.
+/// Tests that the sidecar checks the free space before it lets the store save a file, and removes
+/// the file afterwards. A store with a full volume would accept no more writes.
 #[tokio::test]
 async fn a_file_is_saved_only_where_it_has_room_and_does_not_stay_there() {
     let Some(mut bench) = Bench::start().await else {
@@ -198,7 +199,7 @@ async fn a_file_is_saved_only_where_it_has_room_and_does_not_stay_there() {
     let directory = bench.site().data_dir.join("store");
     let elsewhere = directory.with_file_name("elsewhere");
     std::fs::rename(&directory, &elsewhere).expect("can be renamed");
-    // `/proc` reports no free space at all.
+    // Link the directory to `/proc`, which reports no free space at all.
     std::os::unix::fs::symlink("/proc", &directory).expect("can be linked");
     bench.order(|order| order.source = SnapshotSource::File);
     bench.waits_for("NoRoom").await;
@@ -222,7 +223,7 @@ async fn an_order_that_is_gone_removes_what_it_has_stored() {
     bench.orders_nothing();
     bench.until(|report| report.snapshot.is_none()).await;
     bench.nothing_is_left().await;
-    // Losing the proof also aborts the snapshot, and leaves no backup.
+    // If the node loses its proof, the snapshot must also abort and leave no backup.
     bench.order(|order| {
         order.attempt = 1;
         order.bytes_per_second = Some(4 << 20);
@@ -271,7 +272,8 @@ async fn an_order_that_stood_before_the_sidecar_was_interrupted() {
     assert_eq!(entry(state).counts().total(), KEYS);
 }
 
-/// A killed sidecar loses all knowledge of its upload.
+/// Tests that the next attempt aborts the upload of a killed sidecar, although the restarted
+/// sidecar does not remember that upload.
 #[tokio::test]
 async fn a_sidecar_killed_during_an_upload_leaves_no_backup_and_its_upload_is_aborted() {
     let Some(mut bench) = Bench::start().await else {
@@ -287,7 +289,8 @@ async fn a_sidecar_killed_during_an_upload_leaves_no_backup_and_its_upload_is_ab
     };
     assert_eq!(uploads(&bench).len(), 1, "nobody has removed it");
     let others = [
-        // Uploads of another token's node, which may still be running, and of another ring.
+        // Add two uploads that must survive: one from another token's node, which may still be
+        // running, and one from another ring.
         bench::key_of("9-0.rdb"),
         bench::key_of("9-0.rdb").replace("/cluster/", "/another/"),
     ];
@@ -302,7 +305,7 @@ async fn a_sidecar_killed_during_an_upload_leaves_no_backup_and_its_upload_is_ab
     let state = bench.ended().await;
     assert_eq!(failure(&state), ("Interrupted", true));
     assert_eq!(uploads(&bench).len(), 3);
-    // The operator orders another attempt.
+    // Request another attempt, as the operator would.
     bench.order(|order| order.attempt = 1);
     let entry = entry(bench.ended().await);
     assert_eq!(entry.counts().total(), KEYS + 30);

@@ -1,4 +1,5 @@
-//! Bucket credentials that are rotated during a download. These tests need no store.
+//! Tests that a restore's download copes with bucket credentials that are rotated meanwhile. These
+//! tests need no store.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,11 +18,11 @@ use crate::driver_channels::SidecarView;
 use crate::fixture;
 use crate::snapshot::{SnapshotService, attend};
 
-/// Up to this many pieces are downloaded in sequence over one connection. A larger object would use
-/// several.
+/// The size of a test object, in pieces of 1 MiB. An object of this size is downloaded in sequence
+/// over one connection. A larger object would use several connections.
 const PIECES: usize = 6;
 
-/// A sidecar, and a slow bucket with two RDB files.
+/// The test setup: a sidecar, and a slow bucket with two RDB files.
 struct Downloader {
     server: s3::S3,
     snapshots: Arc<SnapshotService>,
@@ -50,7 +51,7 @@ impl Downloader {
         }
     }
 
-    /// Sends the bucket's credentials under this id.
+    /// Gives the sidecar credentials for the bucket, with this id and access key.
     fn hand_over(&self, id: &str, access_key: &str) {
         let mut all: Credentials = bench::credentials(false);
         let store = all.stores.get_mut("main").expect("it is there");
@@ -164,7 +165,8 @@ async fn an_updated_secret_does_not_restart_a_download() {
     assert_eq!(node.downloads(), 1);
 }
 
-/// The server rejects the second access key.
+/// Tests that each file is requested with the newest credentials. The server rejects the second
+/// access key, which shows that the sidecar has used it.
 #[tokio::test]
 async fn each_file_is_asked_for_with_the_keys_that_were_handed_over_last() {
     let node = Downloader::start().await;
@@ -177,7 +179,8 @@ async fn each_file_is_asked_for_with_the_keys_that_were_handed_over_last() {
     assert!(refused, "{state:?}");
 }
 
-/// A download that has not begun waits for the ordered credentials, not for older ones.
+/// Tests that a download that has not begun waits for the credentials in the operator's newest
+/// request, not for older ones.
 #[tokio::test]
 async fn keys_that_are_replaced_before_anything_came_are_not_waited_for() {
     let node = Downloader::start().await;

@@ -1,4 +1,5 @@
-//! Backups of a real store, staged beside its data.
+//! Tests how a restore stages backups of a real store, which means downloading them to the data
+//! volume.
 
 use bytes::Bytes;
 use dynomite_api::Token;
@@ -19,7 +20,8 @@ use super::entry;
 use crate::copy_stream::Ended;
 use crate::fixture::real_store::Store;
 
-/// Takes a backup of the store. Returns its manifest entry, and the order that stages it.
+/// Takes a backup of the store. Returns its entry for the backup manifest, and the operator's
+/// request to download it for a restore.
 async fn backup(bench: &mut Bench) -> (Snapshot, RestoreOrder) {
     bench.order(|order| {
         order.compress = true;
@@ -81,7 +83,7 @@ async fn a_backup_is_staged_as_it_was_and_removed_with_its_order() {
     bench.fill(6);
     let (entry, order) = backup(&mut bench).await;
     let keys = KEYS + 6;
-    // The connection is cut again and again.
+    // The download must succeed although the connection breaks four times.
     bench.server.fails(Act::Get, Fault::Cut, 4);
     bench.order_restore(order.clone());
     let staged = RestoreState::Staged {
@@ -94,7 +96,8 @@ async fn a_backup_is_staged_as_it_was_and_removed_with_its_order() {
     assert_eq!(cuts, 0, "it was cut");
     let rdb = std::fs::read(bench.site().staged("r1")).expect("is there");
     assert_eq!(read(&rdb).sha256, entry.raw.sha256.0);
-    // A restarted sidecar finds the file, and a new attempt does not stage it again.
+    // A restarted sidecar must find the downloaded file, and a new attempt must not download it
+    // again.
     bench.server.fails(Act::Get, Fault::Mute, usize::MAX);
     bench.restart();
     assert_eq!(bench.staged().await, staged);
@@ -105,7 +108,7 @@ async fn a_backup_is_staged_as_it_was_and_removed_with_its_order() {
     });
     assert_eq!(bench.staged().await, staged);
     assert_eq!(bench.restore_files(), ["r1.json", "r1.rdb"]);
-    // A different order makes the file invalid.
+    // A request for another object must invalidate the downloaded file.
     bench.server.inside().faults.clear();
     let mut other = order.clone();
     other.parts[0].key.push('x');
@@ -130,8 +133,8 @@ async fn a_backup_is_staged_as_it_was_and_removed_with_its_order() {
     waited.expect("they are removed");
 }
 
-/// Makes an empty store copy the served data until its `INFO` contains `holds`, then detaches the
-/// store.
+/// Makes an empty store load a restore straight from the bucket, until the store's `INFO` contains
+/// the text `holds`. Then makes the store a primary again.
 async fn copies(bench: &Bench, holds: &str) -> (Store, Result<(), Ended>) {
     let source = bench
         .snapshots
@@ -142,7 +145,7 @@ async fn copies(bench: &Bench, holds: &str) -> (Store, Result<(), Ended>) {
     let port = port.to_string();
     let _: String = store.ask(&[b"REPLICAOF", b"127.0.0.1", port.as_bytes()]);
     let wait = async {
-        // The store may not answer while it is loading.
+        // Tolerate failed requests, because the store may not answer while it is loading.
         let said = |mut store| redis::cmd("INFO").query::<String>(&mut store).ok();
         let is = |text: String| text.contains(holds);
         while !store.try_connect().and_then(said).is_some_and(is) && !playing.is_finished() {
@@ -151,7 +154,7 @@ async fn copies(bench: &Bench, holds: &str) -> (Store, Result<(), Ended>) {
     };
     let waited = tokio::time::timeout(super::TEST_TIMEOUT, wait).await;
     waited.expect("it copies, or the source fails");
-    // The store may still be freeing the received data.
+    // Wait until the store answers, because it may still be freeing the received data.
     store.until("it answers", |store| store.try_connect().is_some());
     let _: String = store.ask(&[b"REPLICAOF", b"NO", b"ONE"]);
     let ended = playing.await.expect("nobody panics");
@@ -191,11 +194,12 @@ async fn a_store_without_data_takes_a_backup_as_it_comes_and_none_that_was_chang
     let (store, _) = copies(&bench, "master_link_status:up").await;
     let digest: String = store.ask(&[b"DEBUG", b"DIGEST"]);
     assert!(bench.ask("DEBUG DIGEST").contains(&digest));
-    // A valid object that does not match the manifest. Only its final digest shows that.
+    // Test a valid object that does not match the backup's manifest. Only the digest at its very
+    // end shows the mismatch.
     let mut other = entry;
     other.raw.sha256.0[0] ^= 1;
     let order = RestoreOrder {
-        // A new attempt number, or the report of the first attempt would be mistaken for the
+        // Use a new attempt number, so that the report of the first attempt is not mistaken for the
         // result.
         attempt: 1,
         parts: vec![bench::part(&other)],
@@ -209,7 +213,8 @@ async fn a_store_without_data_takes_a_backup_as_it_comes_and_none_that_was_chang
     };
     assert!(why.to_string().contains("changed"), "{why}");
     assert_eq!(store.ask::<u64>(&[b"DBSIZE"]), 0, "it has taken none of it");
-    // The next attempt stages the data instead of loading it directly.
+    // Let the next attempt download the data to the volume, instead of loading it straight from the
+    // bucket.
     bench.order_restore(RestoreOrder {
         attempt: 2,
         direct: false,
@@ -260,7 +265,8 @@ async fn a_changed_or_oversized_backup_is_refused_and_never_staged() {
     assert_eq!(failure(&bench.staged().await), ("NoSuchObject", false));
     bench.order_restore(with(&|order| order.parts.clear()));
     assert_eq!(failure(&bench.staged().await), ("Invalid", false));
-    // Credentials that were rotated after the operator read the manifest.
+    // Simulate credentials that were rotated after the operator read the backup's manifest. The
+    // failure must be retryable.
     for act in [Act::Head, Act::Get] {
         bench.server.fails(act, Fault::Refused("AccessDenied"), 1);
         bench.order_restore(with(&|_| {}));
@@ -272,12 +278,12 @@ async fn a_changed_or_oversized_backup_is_refused_and_never_staged() {
     }
     let none: Vec<String> = Vec::new();
     assert_eq!(bench.restore_files(), none, "nothing is left of it");
-    // A volume that is full.
+    // Simulate a volume that fills up during the download.
     let part = bench.site().staged("r1").with_extension("part");
     std::os::unix::fs::symlink("/dev/full", &part).expect("can be linked");
     bench.order_restore(with(&|_| {}));
     assert_eq!(failure(&bench.staged().await), ("DiskFull", true));
-    // A volume that is too small from the start.
+    // Simulate a volume that is too small from the start.
     let large = with(&|order| {
         let mut entry = entry.clone();
         entry.raw.bytes = u64::MAX / 2;
@@ -285,7 +291,7 @@ async fn a_changed_or_oversized_backup_is_refused_and_never_staged() {
     });
     bench.order_restore(large);
     assert_eq!(failure(&bench.staged().await), ("NoRoom", true));
-    // A volume with space for the backup, but not for a second copy of the store's data.
+    // Simulate a volume with space for the backup, but not for a second copy of the store's data.
     let own = bench.site().data_dir.join("store/own.rdb");
     std::fs::create_dir_all(own.parent().expect("it has one")).expect("can be made");
     let file = std::fs::File::create(&own).expect("can be made");
@@ -409,7 +415,7 @@ async fn a_file_without_a_manifest_is_inspected_and_staged() {
     };
     bench.order_restore(order(0, vec![part(&key, None)], None));
     assert_eq!(bench.staged().await, all);
-    // The same file under two names duplicates every key.
+    // Offer the same file under two names, so that every key is a duplicate.
     let content = bench.server.inside().objects[&key].clone();
     bench
         .server
@@ -432,7 +438,8 @@ async fn a_file_without_a_manifest_is_inspected_and_staged() {
         panic!("it is staged");
     };
     assert!(keys > KEYS / 10 && keys < KEYS, "{keys}");
-    // A file that is attributed to the wrong token has hardly any key of that token.
+    // Attribute the file to the wrong token. It has hardly any key of that token, so the restore
+    // must fail.
     let wrong = vec![part(&key, Some((&[1 << 20, 1 << 31, 3 << 30], 1 << 20)))];
     bench.order_restore(order(3, wrong, Some((&[9], 9))));
     assert_eq!(failure(&bench.staged().await), ("PlacedOtherwise", false));
@@ -448,8 +455,8 @@ async fn expired_keys_are_counted_or_staged_without_their_expiry() {
     bench.ask("SET session:new x EX 100000");
     let (_, order) = backup(&mut bench).await;
     for (attempt, remove_expiry, expiring, expired) in [(0, false, 2, 1), (1, true, 0, 0)] {
-        // A new ring orders a direct load. That cannot change the data, so removing TTLs must fall
-        // back to staging.
+        // Request a load straight from the bucket, as a new ring does. Such a load cannot change
+        // the data, so to remove TTLs the node must download the data first.
         let direct = remove_expiry;
         bench.order_restore(RestoreOrder {
             attempt,

@@ -1,4 +1,5 @@
-//! Checks a Kvrocks store, and carries out the lifecycle's commands.
+//! Checks the health of the local Kvrocks, and carries out the commands of the node's state
+//! machine.
 
 use std::io;
 use std::sync::Arc;
@@ -41,8 +42,8 @@ impl StoreClient for Client {
     async fn obey(&mut self, id: CommandId, command: StoreCommand) -> Event {
         match command {
             StoreCommand::CopyDonor => answer(id, self.copy_donor().await),
-            // Kvrocks does not replicate from the engine's feed. The engine writes to it as a
-            // client, so it must be a primary.
+            // Make Kvrocks a primary in both cases. Unlike Redis, a follower's Kvrocks is not a
+            // replica of its engine: the engine writes to it as a client.
             StoreCommand::Detach | StoreCommand::FollowFeed => answer(id, self.end_copy().await),
             StoreCommand::Empty => Event::Failed(id, "only a cache is emptied".to_owned()),
             StoreCommand::KillScript => Event::Failed(
@@ -87,8 +88,9 @@ impl Client {
         }
     }
 
-    /// Syncs the copied files to disk, and then promotes the store. The sync must come first,
-    /// because the node may count towards the quorum as soon as its store is seen as a primary.
+    /// Ends a copy from the donor: syncs the copied files to disk, and then makes the store a
+    /// primary. The sync must come first, because the node may count towards the quorum as soon as
+    /// its store is seen as a primary.
     async fn end_copy(&mut self) -> Result<(), StoreError> {
         let synced = files::sync_copy(self.store.site().store_dir()).await;
         synced.map_err(redis::RedisError::from)?;
@@ -105,8 +107,8 @@ impl Client {
     async fn copy_donor(&mut self) -> Result<(), StoreError> {
         self.detach().await?;
         for step in [
-            // Disconnect the engine, which must neither write to the copy nor re-enable
-            // compactions.
+            // Disconnect the engine, because it must neither write to the store during the copy nor
+            // re-enable compactions.
             command("CLIENT", &["KILL", "TYPE", "normal"]),
             command("CONFIG", &["SET", NO_COMPACTION, "yes"]),
             command("CONFIG", &["SET", EMPTY_BEFORE_COPY, "no"]),

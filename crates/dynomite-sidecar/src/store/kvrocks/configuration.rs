@@ -15,13 +15,15 @@ use crate::volume::measure;
 pub(super) const NO_COMPACTION: &str = "rocksdb.disable_auto_compactions";
 pub(super) const EMPTY_BEFORE_COPY: &str = "slave-empty-db-before-fullsync";
 
-/// The memory budget of a store without a memory limit.
+/// The memory that is divided between the cache and the write buffers if the store has no memory
+/// limit.
 const DEFAULT_MIB: u64 = 512;
 /// The memory that an empty store and its running compactions use.
 const OVERHEAD_MIB: u64 = 32;
 
 const DEFAULTS: [(&str, &str); 20] = [
-    // With a Unix socket and no `bind`, the store opens no port. Only its first worker serves the socket.
+    // Set no `bind`, so that the store opens no TCP port. Use one worker, because only the first
+    // worker serves the Unix socket.
     ("unixsocketperm", "700"),
     ("workers", "1"),
     ("log-dir", "stdout"),
@@ -30,32 +32,33 @@ const DEFAULTS: [(&str, &str); 20] = [
     // Start with compactions off, because a compaction drops expired keys by the local clock. The
     // engine turns them on while the store keeps up with the replicated writes.
     (NO_COMPACTION, "yes"),
-    // Level-0 files pile up while compactions are off. A write stall would also block reads and
-    // health checks, so the stall thresholds are high.
+    // Set the thresholds for write stalls high. Level-0 files pile up while compactions are off,
+    // and a write stall would also block reads and health checks.
     ("rocksdb.level0_slowdown_writes_trigger", "256"),
     ("rocksdb.level0_stop_writes_trigger", "1024"),
-    // Keep these small: each subcompaction has one readahead buffer for each of its input files.
+    // Keep these two settings small to save memory. Each subcompaction has one readahead buffer for
+    // each of its input files.
     ("rocksdb.compaction_readahead_size", "131072"),
     ("rocksdb.max_subcompactions", "1"),
     ("rocksdb.max_write_buffer_number", "4"),
     ("rocksdb.cache_index_and_filter_blocks", "yes"),
     ("rocksdb.compression", "lz4"),
-    // The sidecar trims the archived write-ahead log itself, because `RocksDB` checks these limits
-    // only every ten minutes.
+    // Set these limits high, and let the sidecar trim the old write-ahead logs. `RocksDB` would
+    // check the limits only every ten minutes.
     ("rocksdb.wal_ttl_seconds", "86400"),
     ("rocksdb.wal_size_limit_mb", "1048576"),
-    // With this option, each start would write a new replication id, and so change the sequence
-    // number.
+    // Turn this option off. With it, each start would write a new replication id, and so change the
+    // store's sequence number.
     ("use-rsid-psync", "no"),
-    // Otherwise a replica that is copying its donor drops the replication stream whenever its write
-    // buffers are full.
+    // Turn this option off. With it, a replica that is copying its donor drops the replication
+    // stream whenever its write buffers are full.
     ("replication-no-slowdown", "no"),
     (EMPTY_BEFORE_COPY, "no"),
     ("max-backup-to-keep", "1"),
     ("max-db-size", "0"),
 ];
 
-/// The text of `kvrocks.conf`. An error says what to change in the resource.
+/// Renders `kvrocks.conf`. An error says what to change in the DynomiteCluster.
 pub(crate) fn text(store: &StoreSettings, site: &Site) -> Result<String, SettingError> {
     let mut lines = BTreeMap::from(DEFAULTS.map(|(name, value)| (name, value.to_owned())));
     let paths: [(_, PathBuf); 3] = [
@@ -78,12 +81,13 @@ pub(crate) fn text(store: &StoreSettings, site: &Site) -> Result<String, Setting
     Ok(lines.into_iter().map(line).collect())
 }
 
-/// Divides the memory budget between the cache and the write buffers, and chooses the file sizes.
-/// The rest of the container's limit is for requests and the page cache.
+/// Divides `budget_bytes` of memory between the block cache and the write buffers, and chooses the
+/// file sizes. The rest of the container's memory is for requests and the page cache.
 ///
 /// A compaction that runs out of disk space is retried, and fills the volume again every second. So
-/// each compaction should fit into the volume's reserve. It rewrites either four write buffers and
-/// the base level, or one file and about ten files of the next level.
+/// the file sizes let each compaction fit into the reserve, the space that the node keeps free on
+/// the volume. A compaction rewrites either four write buffers and the base level, or one file and
+/// about ten files of the next level.
 fn sizes(budget_bytes: u64, capacity_bytes: u64) -> [(&'static str, u64); 5] {
     let budget = match budget_bytes >> 20 {
         0 => DEFAULT_MIB,
@@ -92,10 +96,10 @@ fn sizes(budget_bytes: u64, capacity_bytes: u64) -> [(&'static str, u64); 5] {
     let usable = budget.saturating_sub(OVERHEAD_MIB);
     let room = reserve(capacity_bytes) >> 20;
     let buffer = (usable / 24).min(room / 8).clamp(4, 64);
-    // Kvrocks has no limit on the write buffers of all column families together. But a full
-    // write-ahead log flushes them all, so the log's size serves as that limit. The buffers can use
-    // four times that size: small records take twice their logged size in memory, and a running
-    // flush still holds its buffers.
+    // Limit the write buffers of all column families together through the size of the write-ahead
+    // log. Kvrocks has no direct limit for them, but a full log flushes them all. The buffers can
+    // use four times the log's size: small records take twice their logged size in memory, and a
+    // running flush still holds its buffers.
     let log = 2 * buffer;
     let cache = usable.saturating_sub(4 * log).max(8);
     [

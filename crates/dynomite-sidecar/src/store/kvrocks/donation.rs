@@ -1,9 +1,10 @@
-//! Serves a peer that copies this store.
+//! Serves a peer that copies this node's Kvrocks.
 //!
-//! Kvrocks reuses a checkpoint for a second peer only while its write-ahead log has the
-//! checkpoint's last write. The checkpoint of an empty store has no write, so a second peer would
-//! be refused until the checkpoint expires. But an empty checkpoint is a valid start for any later
-//! writes, so the sidecar answers in the store's place, with the names of the checkpoint's files.
+//! An empty store needs a workaround. Kvrocks reuses a checkpoint for a second peer only while its
+//! write-ahead log has the checkpoint's last write. The checkpoint of an empty store has no write,
+//! so Kvrocks would refuse a second peer until the checkpoint expires. But an empty checkpoint is a
+//! valid start for any later writes. So the sidecar answers in the store's place, with the names of
+//! the checkpoint's files.
 
 use std::io;
 use std::path::Path;
@@ -24,8 +25,8 @@ pub(super) async fn donate(
     sent: &AtomicU64,
 ) -> io::Result<()> {
     let (mut store, mut peer) = (BufReader::new(store), BufReader::new(peer));
-    // The peer's relay first sends `INFO` to learn the size of the data, and then asks for the file
-    // names.
+    // Pass on a leading `INFO`. The peer's sidecar sends it to learn the size of the data, before
+    // it asks for the file names.
     if forward_if("INFO", &mut peer, &mut store).await? {
         let head = line(&mut store).await?;
         let rest = number(&head, "$").map_or(0, |length| length.saturating_add(2));

@@ -1,4 +1,5 @@
-//! The facts that the lifecycle needs from the `INFO` of Kvrocks. Offsets are sequence numbers.
+//! Extracts from Kvrocks' `INFO` the facts that the node's state machine needs. `RocksDB` sequence
+//! numbers serve as the replication offsets.
 
 use dynomite_api::contract::{StoreFacts, StoreMake, StoreRole, StoredPosition};
 use dynomite_lifecycle::{DonorObservation, ReplicaLink, StoreInfo};
@@ -7,8 +8,8 @@ use dynomite_protocol::store::{Info, Modules};
 
 use super::HISTORY;
 
-/// The check for an empty store runs only up to this sequence number. After more writes, a `SCAN`
-/// for one live key may have to skip too many deleted keys.
+/// The sidecar checks whether the store is empty only up to this sequence number. After more
+/// writes, a `SCAN` for one live key may have to skip too many deleted keys.
 const FEW_WRITES: u64 = 50_000;
 
 /// The key count as `RocksDB` estimates it. The estimate subtracts each deletion twice, so it can
@@ -27,7 +28,7 @@ pub(super) fn may_be_empty(info: &Info<'_>) -> bool {
     estimated_keys(info) == 0 && sequence(info).is_some_and(|it| it <= FEW_WRITES)
 }
 
-/// The approximate size of a checkpoint.
+/// The approximate size of a checkpoint, and so of a full copy of the store.
 pub(super) fn data_bytes(info: &Info<'_>) -> u64 {
     info.number("used_db_size")
         .saturating_add(info.number("all_mem_tables"))
@@ -40,7 +41,8 @@ pub(super) fn store(
     complaint: Option<String>,
 ) -> StoreInfo {
     let offset = sequence(info).unwrap_or_default();
-    // Only a replica accepts connections while it is loading, and it reports no role meanwhile.
+    // Treat a missing role as loading too. Only a replica accepts connections while it is loading,
+    // and it reports no role meanwhile.
     let loading = info.flag("loading") || info.text("role").is_empty();
     let link = (!info.is_primary()).then(|| ReplicaLink {
         up: info.text("master_link_status") == "up",
@@ -71,22 +73,23 @@ pub(super) fn store(
         durable: true,
         changes: offset,
         saving: info.flag("bgsave_in_progress"),
-        // Report a replication id only while the link is up. Without a link, nothing shows whose
-        // data the store has.
+        // Report a replication id only while the link to the primary is up. Without that link,
+        // nothing shows whose data the store has.
         replication_id: if follows { HISTORY } else { "" }.to_owned(),
         link,
         ..StoreInfo::default()
     }
 }
 
-/// The error to report for a nearly full volume. The engine rejects the writes then, not the store,
-/// so the store's reply to `PING` does not show the problem.
+/// The error to report if the volume is nearly full. In that state the engine rejects the writes,
+/// not the store, so the store's reply to `PING` does not show the problem.
 fn full_volume(info: &Info<'_>) -> Option<String> {
     is_nearly_full(info)
         .then(|| "OOM No space left on the data volume for writes other than deletions".to_owned())
 }
 
-/// `refuses` is the donor's error reply to `PING`, if any.
+/// Describes a donor's store from its `INFO`. `refuses` is the donor's error reply to `PING`, if
+/// any.
 pub(super) fn donor(info: &Info<'_>, refuses: Option<String>) -> Option<DonorObservation> {
     Some(DonorObservation {
         run_id: String::new(),
@@ -94,8 +97,8 @@ pub(super) fn donor(info: &Info<'_>, refuses: Option<String>) -> Option<DonorObs
         offset: sequence(info)?,
         keys: estimated_keys(info),
         primary: info.is_primary(),
-        // Not needed: the size of a Kvrocks copy does not depend on memory, and the tunnel finds it
-        // out itself.
+        // Leave the size at zero. A Kvrocks copy need not fit into memory, and the sidecar asks the
+        // donor for its size on disk when the copy begins.
         data_bytes: 0,
         refuses,
         accepted: None,

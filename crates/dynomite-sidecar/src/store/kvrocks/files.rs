@@ -1,7 +1,7 @@
-//! Maintains the store's files: syncs them to disk, and keeps logs from filling the volume.
+//! Maintains Kvrocks' files: syncs them to disk, and keeps its logs from filling the volume.
 //!
-//! Kvrocks syncs its write-ahead log either with every write or never, and it never syncs the files
-//! that it has copied from a primary.
+//! The sidecar must do the syncing. Kvrocks syncs its write-ahead log either with every write or
+//! never, and it never syncs the files that it has copied from a primary.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind};
@@ -18,23 +18,26 @@ use crate::volume::{bytes_below, make_room, measure};
 pub(super) const DATABASE: &str = "db";
 /// The directory in which a replica collects its donor's files.
 pub(super) const PARTIAL_COPY: &str = "sync_checkpoint";
-/// The directory that exists while peers fetch this store's files, and for half a minute
-/// afterwards.
+/// The directory of the checkpoint that peers copy. It exists while peers fetch this store's files,
+/// and for half a minute afterwards.
 const CHECKPOINT: &str = "checkpoint";
 
 /// The store does not delete a checkpoint that is younger than this.
 const CHECKPOINT_RETENTION: Duration = Duration::from_secs(25);
-/// An archived write-ahead log is kept for this long, so that the engine can read it.
+/// An old (archived) write-ahead log of `RocksDB` is kept for this long, so that the engine can
+/// still read it.
 const ARCHIVE_RETENTION: Duration = Duration::from_mins(1);
-/// How long the archived logs are kept for a peer to catch up, after it has fetched the files.
+/// How long the old write-ahead logs are kept after a peer has fetched this store's files. The peer
+/// needs the logs to catch up.
 const CATCH_UP_WINDOW: Duration = Duration::from_hours(1);
-/// Size limit for the `LOG` file, the text log of `RocksDB`. The limit of `RocksDB` itself is 3
-/// GiB.
+/// Size limit for the `LOG` file, the text log of `RocksDB`. `RocksDB` itself would let the file
+/// grow to 3 GiB.
 const TEXT_LOG_BYTES: u64 = 16 << 20;
 
-/// The inode and the creation time of the database's directory when all its files were last synced.
-/// A full copy replaces the directory, and so changes these values. The periodic upkeep and the
-/// client share this state, because syncing a large database takes longer than a command's timeout.
+/// Identifies the database directory whose files were last synced in full, by its inode and
+/// creation time. A copy from a donor replaces the directory, and so changes these values. The
+/// periodic file maintenance and the store's client share this state, because syncing a large
+/// database takes longer than a command's timeout.
 static SYNCED: Mutex<Option<(u64, Option<SystemTime>)>> = Mutex::new(None);
 
 pub(super) struct Files {
@@ -51,8 +54,8 @@ impl Files {
     }
 
     pub(super) fn tend(&mut self) -> io::Result<()> {
-        // Always run both steps: on a full volume either step may fail, and the other is still
-        // needed.
+        // Trim and sync even if one of the two fails. On a full volume either step may fail, and
+        // the other is still needed.
         let trimmed = unless_gone(self.trim());
         unless_gone(self.sync()).and(trimmed)
     }
@@ -75,9 +78,9 @@ impl Files {
         self.trim_archive(volume.free_bytes, reserve(volume.capacity_bytes))
     }
 
-    /// Trims the archived write-ahead logs. A peer that copies this store needs the logs since its
-    /// checkpoint, so they are kept longer then. Even so, the logs may use only half of the
-    /// available space.
+    /// Trims the old (archived) write-ahead logs of `RocksDB`. They are kept longer while a peer
+    /// copies this store, because the peer needs the logs since its checkpoint. Even then, the logs
+    /// may use only half of the available space.
     fn trim_archive(&mut self, free: u64, reserve: u64) -> io::Result<()> {
         if self.directory.join(CHECKPOINT).exists() {
             self.copied_at = Some(Instant::now());
@@ -87,7 +90,7 @@ impl Files {
             .is_some_and(|at| at.elapsed() < CATCH_UP_WINDOW);
         let mut logs = list(&self.directory.join(DATABASE).join("archive"), "")?;
         logs.retain(|(_, facts)| facts.len() > 0);
-        // The names are numbers of at least six digits.
+        // Sort by the name's length first, because the names are numbers with six or more digits.
         logs.sort_by_cached_key(|(path, _)| (path.as_os_str().len(), path.clone()));
         let mut bytes: u64 = logs.iter().map(|(_, facts)| facts.len()).sum();
         let limit = (free + bytes).saturating_sub(reserve) / 2;
@@ -101,10 +104,9 @@ impl Files {
             if bytes <= limit && (is_copied || !is_old) {
                 break;
             }
-            // Replace the file with an empty file instead of deleting it: `RocksDB` keeps track of
-            // a file until it deletes the file itself, which it does for empty files. Do not
-            // truncate in place, because that would also empty a checkpoint's hard link to the
-            // file.
+            // Replace the file with an empty file instead of deleting it. `RocksDB` keeps track of
+            // a file until it deletes the file itself, and it deletes empty files. Do not truncate
+            // in place, because that would also empty a checkpoint's hard link to the file.
             let empty = self.directory.join("empty");
             let replaced = File::create(&empty).and_then(|_| fs::rename(&empty, &path));
             replaced.or_else(|_| fs::remove_file(&path))?;
@@ -114,7 +116,8 @@ impl Files {
     }
 }
 
-/// Syncs a copied or restored database to disk, unless the periodic upkeep has already done so.
+/// Syncs a copied or restored database to disk, unless the periodic file maintenance has already
+/// done so.
 pub(super) async fn sync_copy(directory: PathBuf) -> io::Result<()> {
     unless_gone(tokio::task::spawn_blocking(move || sync_new_database(&directory)).await?)
 }
@@ -142,8 +145,8 @@ fn sync_folder(folder: &Path, is_due: impl Fn(&Path) -> bool) -> io::Result<()> 
     File::open(folder)?.sync_all()
 }
 
-/// The comma-separated names of the checkpoint's files, if the checkpoint has no records and is not
-/// about to be deleted.
+/// The comma-separated names of the files in the checkpoint that peers copy. Returns `None` if the
+/// checkpoint contains any data, or is about to be deleted.
 pub(super) fn empty_checkpoint(directory: &Path) -> Option<String> {
     let folder = directory.join(CHECKPOINT);
     let age = fs::metadata(&folder)
@@ -154,7 +157,8 @@ pub(super) fn empty_checkpoint(directory: &Path) -> Option<String> {
         .ok()?;
     let mut names = Vec::new();
     for (path, facts) in list(&folder, "").ok()? {
-        // Only tables, blobs and logs have an extension.
+        // A non-empty file with an extension means data, because only tables, blobs and logs have
+        // an extension.
         if path.extension().is_some() && facts.len() > 0 {
             return None;
         }
@@ -179,14 +183,15 @@ fn unless_gone(outcome: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// Deletes the files of an unfinished copy. Otherwise the store would mistake a file of an earlier
-/// checkpoint for the file of the same name in a later checkpoint.
+/// Deletes the files of an unfinished copy from a donor. Otherwise the store would mistake a file
+/// of an earlier checkpoint for the file of the same name in a later checkpoint.
 pub(super) async fn discard_partial_copy(site: &Site) -> io::Result<()> {
     let folder = site.store_dir().join(PARTIAL_COPY);
     unless_gone(tokio::task::spawn_blocking(|| fs::remove_dir_all(folder)).await?)
 }
 
-/// Whether a copy fits on the volume beside the old data, or only after the old data is deleted.
+/// Whether a copy of the donor's data fits on the volume beside the old data, or only after the old
+/// data is deleted.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Room {
     BesideOldData,
@@ -303,7 +308,8 @@ mod tests {
             fs::create_dir(at(folder)).unwrap();
         }
         sync_copy(at("")).await.unwrap();
-        // `/dev/null` cannot be synced, so an error shows that a sync was attempted.
+        // Add a link to `/dev/null`, which cannot be synced. An error then shows that a sync was
+        // attempted.
         std::os::unix::fs::symlink("/dev/null", at(PARTIAL_COPY).join("000007.sst")).unwrap();
         fs::rename(at(PARTIAL_COPY), at(DATABASE)).unwrap();
         assert!(sync_copy(at("")).await.is_err());

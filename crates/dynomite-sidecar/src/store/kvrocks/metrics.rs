@@ -1,11 +1,12 @@
-//! The metrics from the `INFO` of Kvrocks.
+//! Converts Kvrocks' `INFO` into Prometheus metrics.
 
 use dynomite_protocol::store::Info;
 
 use crate::store::figures::{self, Figure};
 use crate::store::redis;
 
-/// Each metric is the sum of its fields over all column families.
+/// The metrics that only Kvrocks has. Each metric is the sum of its `INFO` fields over all column
+/// families.
 const FIGURES: [Figure; 12] = [
     (
         "used_db_size",

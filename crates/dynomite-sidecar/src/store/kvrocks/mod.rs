@@ -1,7 +1,7 @@
-//! Apache Kvrocks, which keeps its data in `RocksDB`.
+//! Implements the sidecar's store interface for Apache Kvrocks, which keeps its data in `RocksDB`.
 //!
-//! Only the engine may write to the store. Replicas compare their sequence numbers, and any other
-//! write would change this store's number, which would force a full copy.
+//! Only the engine may write to the store, because replicas compare their `RocksDB` sequence
+//! numbers. Any other write would change this store's number, which would force a full copy.
 
 mod backup;
 mod client;
@@ -31,15 +31,15 @@ use super::{DonorError, Store, StoreBackups, StoreClient, Upkeep};
 use crate::copy_stream::{Duplex, Gate};
 use crate::site::Site;
 
-/// A constant that is used as the replication id, because the write batches that engines apply
-/// carry no id.
+/// The replication id that the sidecar reports for every Kvrocks. It is a constant because the
+/// write batches that the engines apply carry no id.
 const HISTORY: &str = "kvrocks";
 
-/// The commands that a peer may send: those of a replica, and of a sidecar that reads its donor's
-/// sequence number.
+/// The commands that a peer may send to this node's store. They are the commands of a replica, and
+/// those with which a sidecar reads its donor's sequence number.
 const PEER_RULES: Rules = Rules {
-    // A replica requests a quarter of all files in one argument. This limit allows 380,000 files in
-    // total.
+    // Allow large arguments, because a replica lists a quarter of all file names in one argument.
+    // This limit allows 380,000 files in total.
     argument_limit: 1 << 20,
     allows: |name, argument| match name {
         "info" | "ping" | "psync" | "replconf" | "_db_name" | "_fetch_meta" => true,
@@ -64,8 +64,8 @@ impl Store for Kvrocks {
         &[files::DATABASE]
     }
 
-    /// Clears the marker of a failed write. That failure belongs to the previous process, and does
-    /// not affect the new one.
+    /// Before the store starts, removes the marker file that reports a failed disk write. That
+    /// failure belongs to the previous store process, and does not affect the new one.
     fn mend_files(&self, site: &Site, _: &NodeDesired) -> io::Result<Option<Unmended>> {
         match std::fs::remove_file(site.failed_write_note()) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

@@ -1,17 +1,17 @@
-//! Relays a Kvrocks replica to its donor. The replica uses a separate connection for each of these
-//! steps:
+//! Relays the replication connections of the local Kvrocks to its donor. The replica uses a
+//! separate connection for each of these steps:
 //!
 //! ```text
 //! _db_name, REPLCONF, PSYNC n   refused here
 //! _fetch_meta                   the names of the files in a checkpoint
 //! _fetch_file a,b,c             their contents, on up to four connections
-//! _db_name, REPLCONF, PSYNC n   the write batches after the checkpoint, through the gate
+//! _db_name, REPLCONF, PSYNC n   the writes since the checkpoint, which the sidecar can pause
 //! ```
 //!
-//! Each store has its own sequence numbers, and a donor would accept a partial resync from any
-//! number that is in its log, even if the replica's data is unrelated. So `PSYNC` is forwarded only
-//! after the store has asked this donor for its files. The store sends no `PSYNC` between that
-//! request and the end of loading the files.
+//! `PSYNC` is forwarded only after the store has asked this donor for its files. Each store has its
+//! own sequence numbers. A donor would accept a partial resync from any number in its log, even if
+//! the replica's data is unrelated. The store sends no `PSYNC` between its request for the files
+//! and the end of loading them.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -34,7 +34,8 @@ use crate::store::resp::connect_own;
 /// The longest line of a handshake, bytes.
 const LINE_LIMIT: u64 = 1024;
 const ARGUMENTS_LIMIT: u64 = 16;
-/// A write batch begins with its first sequence number and its count of records.
+/// The size in bytes of a write batch's header, which has the first sequence number and the count
+/// of records.
 const BATCH_HEAD: u64 = 12;
 
 pub(super) async fn relay(
@@ -113,7 +114,8 @@ async fn prepare_volume(site: &Site, bytes: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Forwards each write batch once the gate allows all its records. No batch is buffered in memory.
+/// Forwards the donor's write batches to the store. A batch waits while the stream is paused before
+/// its last record. No batch is buffered in memory.
 async fn batches(
     donor: impl AsyncRead + Unpin,
     store: impl AsyncWrite + Unpin,
@@ -129,7 +131,8 @@ async fn batches(
         count.fetch_add(length, Ordering::Relaxed);
         let mut batch = (&mut donor).take(length.saturating_add(2));
         if length < BATCH_HEAD {
-            // A heartbeat has no records, and the store does not need it.
+            // Drop the batch, because it is a heartbeat without records, which the store does not
+            // need.
             tokio::io::copy_buf(&mut batch, &mut tokio::io::sink()).await?;
             continue;
         }
@@ -147,7 +150,8 @@ async fn batches(
         store.write_all(head.as_bytes()).await?;
         store.write_u64_le(first).await?;
         store.write_u32_le(records).await?;
-        // This also flushes, as it must: the gate may hold the next batch for a long time.
+        // `copy_buf` also flushes. That is necessary, because the stream may be paused for a long
+        // time before the next batch.
         tokio::io::copy_buf(&mut batch, &mut store).await?;
     }
 }

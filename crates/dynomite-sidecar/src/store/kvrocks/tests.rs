@@ -1,4 +1,4 @@
-//! The sidecar's handling of a real Kvrocks.
+//! Tests how the sidecar checks and copies a real Kvrocks.
 
 use std::fs;
 use std::process::Command;
@@ -92,13 +92,14 @@ impl Node {
             .unwrap()
     }
 
-    /// Returns the sequence number after the write.
+    /// Sends a write to the store, and returns the store's sequence number afterwards.
     async fn write(&self, line: &str) -> u64 {
         self.ask::<()>(line).await;
         self.until(|_| true).await.facts.replication_offset
     }
 
-    /// Connects the tunnel to a donor, and returns the counter of the bytes received from it.
+    /// Starts to relay this node's replication connections to a donor. Returns the counter of the
+    /// bytes received from the donor.
     fn join(&mut self, donor: &Self) -> Arc<AtomicU64> {
         let (tunnel, count) = (self.tunnel.take().unwrap(), Arc::<AtomicU64>::default());
         let shared = (
@@ -154,7 +155,8 @@ async fn a_store_with_data_never_passes_as_empty_and_each_run_has_its_own_id() {
         .await
         .unwrap();
     assert!(metrics.contains("\ndynomite_store_compaction_pending_bytes 0\n"));
-    // The flush at each start leaves one deletion beside one key, so the estimate is zero.
+    // Make `RocksDB` estimate zero keys for a store that has a key. The flush at each start leaves
+    // one deletion beside one key, and the estimate subtracts each deletion twice.
     node.write("MSET a 1 b 2").await;
     let sequence = node.write("DEL b").await;
     sockets::expose(&node.site).unwrap();
@@ -178,8 +180,8 @@ async fn a_copy_replaces_other_data_and_stops_exactly_at_the_cut() {
     };
     node.join(&donor);
     for round in 1..=2 {
-        // The node's sequence number is also in the donor's log, so the donor would accept a
-        // partial resync.
+        // Write unrelated data to the node. Its sequence number is then also in the donor's log, so
+        // the donor would wrongly accept a partial resync.
         node.write("SET stale 1").await;
         node.write("CONFIG SET rocksdb.disable_auto_compactions no")
             .await;
@@ -220,7 +222,8 @@ async fn a_copy_replaces_other_data_and_stops_exactly_at_the_cut() {
     }
 }
 
-/// Kvrocks 2.15 drops a replica that has not read for 30 s.
+/// Tests that a copy continues without fetching the files again after the donor has dropped the
+/// connection. Kvrocks 2.15 drops a replica that has not read for 30 s.
 #[tokio::test]
 async fn a_copy_goes_on_without_new_files_when_the_donor_drops_its_blocked_stream() {
     let (Some(donor), Some(mut node)) = tokio::join!(Node::start(), Node::start()) else {

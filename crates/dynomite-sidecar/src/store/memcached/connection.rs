@@ -1,4 +1,4 @@
-//! A connection that speaks memcached's text protocol.
+//! Implements a client connection for memcached's text protocol.
 
 use std::io;
 use std::str::FromStr;
@@ -17,16 +17,18 @@ use crate::site::Site;
 /// Timeout for a single command.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The longest line, bytes. A listed key has up to 750 bytes with its escapes.
+/// The longest accepted line, in bytes. A key in the store's key listing has up to 750 bytes with
+/// its escapes.
 const LINE_LIMIT: u64 = 2048;
 
 const BUFFER: usize = 32 * 1024;
 
-/// Ends a pipeline of meta commands. The store answers with [`LAST_REPLY`].
+/// The no-op command that ends a pipeline of meta commands. The store answers with [`LAST_REPLY`].
 pub(super) const LAST_REQUEST: &[u8] = b"mn\r\n";
 pub(super) const LAST_REPLY: &str = "MN";
 
-/// A line without its line end. Keys need not be UTF-8.
+/// A line of memcached's protocol, without its line end. It is kept as bytes, because keys need not
+/// be UTF-8.
 #[derive(Debug)]
 pub(super) struct Line(Hidden<Vec<u8>>);
 
@@ -79,7 +81,7 @@ impl Line {
     }
 
     /// The error for an unexpected line. Only an error reply is quoted, because other lines may
-    /// contain keys, which must not reach the status.
+    /// contain keys, which must not appear in the ring's status.
     pub(super) fn unexpected(&self) -> io::Error {
         if self.word(0).ends_with(b"ERROR") {
             io::Error::other(Gist::of_answer(self.0.reveal()).to_string())
@@ -93,7 +95,7 @@ pub(super) fn closed() -> io::Error {
     io::Error::new(io::ErrorKind::UnexpectedEof, "the connection was closed")
 }
 
-/// A meta command with its line end.
+/// Builds one of memcached's meta commands, including the line end.
 pub(super) fn meta(command: &str, key: &[u8], flags: &str) -> Vec<u8> {
     [
         command.as_bytes(),
@@ -111,7 +113,7 @@ pub(super) async fn send(writer: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -
     writer.flush().await
 }
 
-/// The replies to a pipeline of at most `limit` commands that return no values.
+/// Reads the replies to a pipeline of at most `limit` commands that return no values.
 pub(super) async fn replies(
     reader: &mut (impl AsyncBufRead + Unpin),
     limit: usize,
@@ -181,7 +183,8 @@ pub(super) fn one_each(replies: Vec<Line>, requests: usize) -> io::Result<Vec<Li
 }
 
 impl Connection<UnixStream> {
-    /// Connects to this node's store, whether its socket is private or exposed.
+    /// Connects to this node's store. Its socket is either at the private path, which only the
+    /// sidecar uses, or at the path that the engine connects to.
     pub(super) async fn to_own(site: &Site) -> io::Result<Self> {
         match UnixStream::connect(site.store_private_socket()).await {
             Ok(stream) => Ok(Self::new(stream)),

@@ -1,5 +1,5 @@
-//! The donor's side of a memcached copy. The peer chooses among four requests, and cannot send
-//! commands of its own to the store.
+//! Serves a peer that copies this node's memcached. The peer chooses among four requests, and
+//! cannot send commands of its own to the store.
 //!
 //! | request | reply |
 //! |---|---|
@@ -30,7 +30,8 @@ pub(super) const AGAIN: &str = "again";
 
 const WAIT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Serves one stream until the peer closes it, and adds the bytes of the store's replies to `sent`.
+/// Serves one connection of a copying peer until the peer closes it. Adds the bytes of the store's
+/// replies to `sent`.
 pub(super) async fn serve(
     store: UnixStream,
     peer: &mut dyn Duplex,
@@ -59,8 +60,8 @@ async fn list(
     let listed = loop {
         match tokio::time::timeout(WAIT_INTERVAL, &mut listing).await {
             Ok(listed) => break listed,
-            // These few bytes never fill the socket's buffer, so a slow peer cannot hold up the
-            // listing.
+            // Tell the peer that the listing is still running. These few bytes never fill the
+            // socket's buffer, so a slow peer cannot hold up the listing.
             Err(_) => peer.say(WAIT).await?,
         }
     };

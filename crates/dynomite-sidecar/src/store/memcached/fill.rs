@@ -1,5 +1,5 @@
-//! Copies a donor's items into the local memcached, which applies the ring's live writes at the
-//! same time.
+//! Copies a donor's items into the local memcached. The local memcached applies the ring's live
+//! writes at the same time.
 //!
 //! Each batch of keys takes three steps:
 //!
@@ -43,8 +43,8 @@ impl Lifetime {
         Ok(Self(u64::try_from(reply.number::<i64>("t")?).ok()))
     }
 
-    /// The expiry argument for the `ms` command. This TTL was requested `age` ago, when the local
-    /// store's clock showed `clock`.
+    /// Converts this TTL into the expiry argument of the `ms` command. The TTL was requested from
+    /// the donor `age` ago, when the local store's clock showed `clock`.
     fn expiry(self, clock: u64, age: Duration) -> i32 {
         let seconds = match self.0 {
             None => 0,
@@ -67,7 +67,7 @@ impl Lifetime {
     }
 }
 
-/// An item as the donor sent it.
+/// A memcached item as the donor sent it, without its value.
 struct Item {
     key: Vec<u8>,
     /// The item's position in the batch.
@@ -87,7 +87,8 @@ struct Batch {
     refused: u64,
 }
 
-/// Empties the store and fills it. The lifecycle aborts a fill that reports no progress.
+/// Empties the local store, and copies all of the donor's items into it. Reports its progress to
+/// `watch`, because the node's state machine aborts a copy that reports none.
 pub(super) async fn run(
     mut donor: Connection<impl AsyncRead + AsyncWrite>,
     mut own: Connection<UnixStream>,
@@ -95,8 +96,8 @@ pub(super) async fn run(
 ) -> io::Result<()> {
     own.empty().await?;
     let evicted_before = Stats::read(&mut own).await?.evictions()?;
-    // Emptying the store has also removed the live writes since the cutover. Wait until the donor
-    // has them, so that its listing includes them.
+    // Emptying the store has also removed the live writes that this node had already applied. Wait
+    // until the donor has those writes, so that its list of keys includes them.
     watch.await_donor().await?;
     donor.say(LIST).await?;
     let (keys, bytes): (u64, u64) = loop {
@@ -194,8 +195,8 @@ impl Batch {
                 touched.push((lifetime, removal()));
             }
         }
-        // A changed TTL at the donor means a `touch`, which does not change the CAS number. Keep
-        // the copy if that `touch` was applied to it too.
+        // Handle the items whose TTL has changed at the donor. That means a `touch`, which does not
+        // change the CAS number. Keep the local item only if it got the same `touch`.
         for (reply, (lifetime, removal)) in own.pipeline(&questions).await?.iter().zip(touched) {
             if !Lifetime::of(reply).is_ok_and(|own| own.matches(lifetime, self.began.elapsed())) {
                 removals.push(removal);
@@ -209,8 +210,8 @@ impl Batch {
     }
 }
 
-/// Turns the donor's replies into requests that add the items to the local store. Returns the
-/// batch's length and its items.
+/// Turns the donor's replies for one batch of keys into requests that add the items to the local
+/// store. Returns the number of keys in the batch, and the items that the donor has sent.
 async fn add_items(
     donor: &mut (impl AsyncBufRead + Unpin),
     own: &mut (impl AsyncWrite + Unpin),

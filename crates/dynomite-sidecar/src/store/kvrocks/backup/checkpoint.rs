@@ -1,7 +1,7 @@
 //! Creates a new checkpoint of the store, and streams its files as one tar archive.
 //!
-//! The checkpoint is created with `BGSAVE`. The checkpoint of a full sync could be missing recent
-//! writes, because Kvrocks shares that checkpoint between replicas for up to an hour.
+//! The checkpoint is created with `BGSAVE`, not with a full sync. A full sync could miss recent
+//! writes, because Kvrocks reuses its checkpoint for other replicas for up to an hour.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -29,20 +29,20 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Response timeout while the store flushes its memtables.
 const RESPONSE_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// Bytes that are read and handed on at once.
+/// How many bytes of a file are read and passed on at once.
 const PIECE: usize = 256 << 10;
 
 /// Allows one save at a time, because every `BGSAVE` writes the same directory.
 static SAVING: Mutex<()> = Mutex::const_new(());
 
-/// A checkpoint on the volume. Dropping it deletes its files, which would otherwise keep occupying
-/// the space of data that was compacted since.
+/// A `RocksDB` checkpoint on the volume. Dropping this value deletes the checkpoint. Otherwise its
+/// hard links would keep occupying the space of data that was compacted since.
 pub(super) struct Checkpoint {
     directory: PathBuf,
     /// The checkpoint contains at least the writes up to this sequence number.
     sequence: u64,
     is_empty: bool,
-    /// The unread files; `None` after the tar stream's end.
+    /// The names of the files that are not read yet; `None` once the tar stream has ended.
     names: Option<std::vec::IntoIter<String>>,
     /// The file that is being read, and its size.
     open: Option<(File, u64)>,
@@ -71,16 +71,19 @@ fn remove(directory: &Path) {
 
 impl Checkpoint {
     pub(super) async fn create(site: &Site) -> Result<Self, JobFailure> {
-        // The store cannot cancel a save. So the task outlives a cancelled caller, and cleans up.
+        // Save in a separate task, because the store cannot cancel a save. If the caller is
+        // cancelled, the task still finishes and cleans up.
         let saving = tokio::spawn(Self::save(site.clone())).await;
         saving.map_err(|error| JobFailure::retryable("Interrupted", error.to_string()))?
     }
 
     async fn save(site: Site) -> Result<Self, JobFailure> {
         let _turn = SAVING.lock().await;
-        // A scan over many deleted keys may time out. The store then counts as having keys.
+        // Check whether the store is empty. A scan over many deleted keys may time out, and the
+        // store then counts as having keys.
         let is_empty = matches!(scan(&mut connect_own(&site).await?, 0, 1).await, Ok((0, 0)));
-        // All answers come over one connection, and so from one run of the store.
+        // Use one connection for all the following requests, so that a restart of the store cannot
+        // go unnoticed.
         let mut store = connect_own(&site).await?;
         store.set_response_timeout(RESPONSE_TIMEOUT);
         let sequence = sequence(&mut store).await?;

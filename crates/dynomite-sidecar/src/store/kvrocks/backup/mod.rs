@@ -1,8 +1,8 @@
-//! Backups of Kvrocks. A backup uploads the files of a [`checkpoint`] as one tar archive, and a
-//! restore loads them through a simulated [`primary`].
+//! Implements backups and restores for Kvrocks. A backup uploads the files of a [`checkpoint`] as
+//! one tar archive, and a restore loads them through a simulated [`primary`].
 //!
 //! `RocksDB` never changes a table (SST) file. So checkpoints, rollbacks and loads share these
-//! files by hard links, and copy only the logs.
+//! files by hard links, and copy only the files that can change, such as logs.
 
 mod checkpoint;
 mod primary;
@@ -33,11 +33,11 @@ use crate::store::resp::connect_own;
 use crate::store::{SnapshotBytes, StoreBackups, StoreBefore};
 use crate::volume::{bytes_below, check_room_to_save};
 
-/// Keys that one `SCAN` of a verification asks for.
+/// The `COUNT` of each `SCAN` when a backup is verified.
 const SCAN_STEP: usize = 1000;
 
-/// Timeout for one `SCAN` of a verification. It is long because a single `SCAN` may have to skip
-/// any number of expired keys.
+/// Timeout for one `SCAN` when a backup is verified. It is long because a single `SCAN` may have to
+/// skip any number of expired keys.
 const SCAN_TIMEOUT: Duration = Duration::from_hours(1);
 
 #[async_trait]
@@ -62,7 +62,8 @@ impl StoreBackups for Kvrocks {
                 "the store is loading or saving; the snapshot waits until that has finished";
             return Err(JobFailure::retryable("StoreBusy", message));
         }
-        // A checkpoint needs new space only for the memtables, which are not in a table file yet.
+        // Require free space only for the memtables. All other data is in table files, which a
+        // checkpoint only hard-links.
         let unflushed = info.number("cur_mem_tables");
         check_room_to_save(site, unflushed, "make it larger")?;
         let database = site.store_dir().join(files::DATABASE);
@@ -176,7 +177,7 @@ async fn scan(
     Ok((next, keys.len() as u64))
 }
 
-/// The names in a directory, ascending.
+/// The names of the files in a directory, in ascending order.
 fn file_names(directory: &Path) -> io::Result<Vec<String>> {
     let files = std::fs::read_dir(directory)?;
     let names = files.map(|file| Ok(file?.file_name().to_string_lossy().into_owned()));

@@ -1,4 +1,5 @@
-//! Acts as the primary of this node's Kvrocks, so that it replaces its database with staged files.
+//! Acts as the primary of this node's Kvrocks, so that the store replaces its database with the
+//! files of a restore.
 //!
 //! ```text
 //!   store                        primary
@@ -34,7 +35,7 @@ use crate::site::Site;
 use crate::store::kvrocks::files::{DATABASE, PARTIAL_COPY};
 use crate::volume::{bytes_below, remove_data};
 
-/// A replica's requests are short.
+/// Size limits for the store's requests. They are low because a replica sends only short requests.
 const REQUESTS: Limits = Limits {
     max_bytes: 4096,
     max_args: 32,
@@ -43,7 +44,7 @@ const REQUESTS: Limits = Limits {
 /// The default of `db-name`. A Kvrocks replica follows only a primary with the same `db-name`.
 const DATABASE_NAME: &str = "change.me.db";
 
-/// `CURRENT` holds the name of one file.
+/// Size limit in bytes for `RocksDB`'s file `CURRENT`, which holds only the name of one other file.
 const CURRENT_MAX: u64 = 256;
 
 #[derive(Debug)]
@@ -52,8 +53,9 @@ pub(super) struct FilePrimary {
     names: Vec<String>,
     current: String,
     store_dir: PathBuf,
-    /// The directory with all linked files. It is kept open so that no other directory can reuse
-    /// its inode number, by which `is_loaded` recognises it.
+    /// The directory with the files that were offered to the store. It is kept open so that no
+    /// other directory can reuse its inode number. `is_loaded` recognises the directory by that
+    /// number.
     offered: Mutex<Option<File>>,
 }
 
@@ -126,15 +128,16 @@ impl FilePrimary {
     }
 }
 
-/// Hard-links an immutable file, and returns the file's size. Files that the store may change are
-/// copied instead, so that the staged data stays valid for another attempt. Also copies on volumes
-/// without hard links.
+/// Hard-links an immutable file, and returns the file's size. A file that the store may change is
+/// copied instead, so that the downloaded backup stays valid for another attempt. A file is also
+/// copied on a volume without hard links.
 fn link_or_copy(from: &Path, to: &Path) -> io::Result<u64> {
     let is_immutable = from
         .extension()
         .is_some_and(|it| it == "sst" || it == "blob");
     if !is_immutable || fs::hard_link(from, to).is_err() {
-        // Never overwrite an existing file, which could be a hard link to the staged data.
+        // Never overwrite an existing file, because it could be a hard link to the downloaded
+        // backup.
         let mut copy = File::create_new(to)?;
         io::copy(&mut File::open(from)?, &mut copy)?;
         copy.sync_all()?;
