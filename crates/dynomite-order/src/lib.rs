@@ -57,7 +57,7 @@
 //!
 //! | module | kind | contents |
 //! |---|---|---|
-//! | `local` | above the consensus | [`LocalWrites`]: the writes that a following datacenter answers itself |
+//! | `local` | above the consensus | [`LocalWrites`]: the writes that a follower datacenter answers itself |
 //! | `replica` | owner | [`Replica`] owns the parts, and carries out the rules' decisions |
 //! | `extension` | seam | what a layer above the consensus may see and do |
 //! | `request`, `report` | results | the operations that wait, and their answers; facts for the admin port |

@@ -316,7 +316,7 @@ pub struct RemoteFacts {
     pub silent_seconds: Option<u64>,
     /// The home and its epoch number, as the remote datacenter currently knows them.
     pub epoch: Epoch,
-    /// How far the following datacenter lags behind the home. Absent if neither of the two
+    /// How far the follower datacenter lags behind the home. Absent if neither of the two
     /// datacenters is the home. Also absent if their logs cannot be compared, as before the first
     /// full copy.
     pub lag: Option<RemoteLag>,
@@ -353,7 +353,7 @@ pub struct RemoteLag {
     /// backlog has overflowed. Only the home reports this.
     pub backlog_percent: Option<u64>,
     /// The time until the replication backlog overflows, at the write rate so far. Only the home
-    /// reports this, and only while the following datacenter receives nothing.
+    /// reports this, and only while the follower datacenter receives nothing.
     pub overflow_seconds: Option<u64>,
 }
 

@@ -70,7 +70,7 @@ impl Datacenters {
         }
     }
 
-    /// Makes the following datacenter the home.
+    /// Makes the follower datacenter the home.
     pub fn switch_over(&mut self) {
         self.epoch += 1;
         self.following.name_as_home(self.epoch);

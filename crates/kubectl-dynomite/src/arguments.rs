@@ -265,7 +265,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         waiting: Waiting,
     },
-    /// Unlink a following ring from its home, so that the home can be scaled out
+    /// Unlink a follower ring from its home, so that the home can be scaled out
     #[command(
         after_help = "Example: kubectl dynomite detach far --context west --from near --from-context east"
     )]

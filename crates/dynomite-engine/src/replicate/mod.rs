@@ -5,7 +5,7 @@
 //! | way | for | folder |
 //! |---|---|---|
 //! | through the token's leader | writes and quorum reads, by default | `ordered/` |
-//! | to the replica in the local rack | simple requests in a following datacenter that has local writes enabled | `ordered/` |
+//! | to the replica in the local rack | simple requests in a follower datacenter that has local writes enabled | `ordered/` |
 //! | straight to the stores | reads at `DC_ONE`, and all requests of a classical ring | `classical/` |
 //! | one copy to each other datacenter | writes of a ring without a home datacenter, in addition to their normal way | `remote/` |
 //!

@@ -23,7 +23,7 @@ struct Observation {
     at: Duration,
     epoch: Epoch,
     position: Option<OrderPosition>,
-    /// When the following datacenter last had all writes of the home, in milliseconds since 1970.
+    /// When the follower datacenter last had all writes of the home, in milliseconds since 1970.
     in_sync_at: u64,
     store_rank: u64,
     layout: LayoutNote,

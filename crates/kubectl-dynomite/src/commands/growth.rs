@@ -1,5 +1,5 @@
 //! Implements `scale --with`, which adds nodes to a home and to the rings that follow it. It checks
-//! all rings, detaches the following rings, scales the home, and joins the rings again.
+//! all rings, detaches the follower rings, scales the home, and joins the rings again.
 //!
 //! Each step first reads the rings' current state, so the command can be run again after an
 //! interruption.

@@ -178,7 +178,7 @@ fn check_map(ring: &Ring, other: &Ring, home: &HomeSpec) -> Result<()> {
         home.datacenter == other.spec().datacenter
             && (is_rebuilt(ring, home.epoch)
                 || home_of(ring).is_none_or(|(named, _)| *named == home.datacenter)),
-        "{differ}: only a following ring can adopt another ring map, so join each ring to the home first"
+        "{differ}: only a follower ring can adopt another ring map, so join each ring to the home first"
     );
     let (own, theirs) = (ring.ranges(), other.ranges());
     let is_shared = |token| theirs.iter().any(|it| it.token == token);

@@ -23,7 +23,7 @@ pub(super) async fn scale(
     let is_change = ring.status().and_then(|it| it.nodes_per_rack) != Some(nodes);
     if let Some(names) = super::links::linked_names(ring).filter(|_| is_change) {
         bail!(
-            "the ring is linked to {names}, and linked rings must have the same size, so nothing was changed. To grow, `scale` the home, and name each following ring in --with"
+            "the ring is linked to {names}, and linked rings must have the same size, so nothing was changed. To grow, `scale` the home, and name each follower ring in --with"
         );
     }
     if ring.spec().home.is_some() && ring.status().and_then(|it| it.nodes_per_rack) > Some(nodes) {

@@ -120,7 +120,7 @@ fn an_older_store_is_named_before_it_joins() {
     }
 }
 
-/// The mock API servers of the home and of the following ring, after `join` has linked them.
+/// The mock API servers of the home and of the follower ring, after `join` has linked them.
 fn linked() -> [Server; 2] {
     let regions = regions();
     regions[1].expect(JOIN, 0, "Requested the link");

@@ -164,7 +164,7 @@ mod tests {
             const PREFIX: &[u8] = b"-ERR unknown command";
             const LUA: &str = "return fail('ERR Dynomite: no')";
             #[cfg(test)]
-            const TEST: &str = "ERR test";
+            mod tests { const TEST: &str = "ERR test"; }
         "#;
         let found = in_rust(&Source::new("a.rs".into(), code)).unwrap();
         let found: Vec<_> = found

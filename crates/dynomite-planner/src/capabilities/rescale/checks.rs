@@ -99,7 +99,7 @@ fn same_map(cluster: &Cluster) -> Obstacle {
             "the ring has a home, and must keep the same ring map as {}",
             cluster.remote_list()
         ),
-        "Set nodesPerRack back. To grow, run `kubectl dynomite scale` for the home, and name each following ring in --with, as docs/guides/datacenters.md shows",
+        "Set nodesPerRack back. To grow, run `kubectl dynomite scale` for the home, and name each follower ring in --with, as docs/guides/datacenters.md shows",
     )
 }
 

@@ -20,7 +20,7 @@
 //! | which range moves where | `goal`, and `pieces` in `ring/rescale` |
 //! | the step | `change`, then `moves` and `removal` |
 //! | what must hold first | `checks`, `capacity`, `readiness`, `engine_image` |
-//! | a following ring takes the home's map | `follower` |
+//! | a follower ring takes the home's map | `follower` |
 //! | the record is lost | `lost_record` |
 
 mod capacity;

@@ -379,14 +379,14 @@ fn distance(ring: &Ring<'_>, name: &str) -> Option<Notice> {
     }
     Some(if seen.is_reachable {
         let message = format!(
-            "this ring and datacenter {name} are not in sync: the following datacenter is catching up or copying. See status.home.remotes"
+            "this ring and datacenter {name} are not in sync: the follower datacenter is catching up or copying. See status.home.remotes"
         );
         Notice::informs(reason::DATACENTER_BEHIND, message)
     } else {
         let what =
             link_error(ring, name).unwrap_or_else(|| format!("datacenter {name} is unreachable"));
         let message = format!(
-            "{what}. Check its ring, its gateway and the link Secrets of both rings. Afterwards the following datacenter catches up from the home's backlog, or copies if that has overflowed"
+            "{what}. Check its ring, its gateway and the link Secrets of both rings. Afterwards the follower datacenter catches up from the home's backlog, or copies if that has overflowed"
         );
         Notice::informs(reason::DATACENTER_UNREACHABLE, message)
     })
@@ -417,7 +417,7 @@ fn stale_spec(cluster: &Cluster, ring: &Ring<'_>) -> Option<Notice> {
     let remedy = if desired.epoch().number < epoch.number {
         "The ring works as it is; copy datacenter and epoch from status.home to end this notice"
     } else {
-        "The home moves only when a following ring names itself with a higher epoch"
+        "The home moves only when a follower ring names itself with a higher epoch"
     };
     let message = format!(
         "spec.home names {} in epoch {}, but the home is {} in epoch {}. {remedy}",

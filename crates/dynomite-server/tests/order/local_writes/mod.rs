@@ -61,7 +61,7 @@ fn wait_for_all(ring: &Ring, what: &str, holds: impl Fn(LocalWriteFacts) -> bool
     });
 }
 
-/// A client of the following datacenter, and a client of the home.
+/// A client of the follower datacenter, and a client of the home.
 fn clients(both: &Datacenters) -> [Connection; 2] {
     [both.following.client(0), both.home.client(0)]
 }

@@ -44,7 +44,7 @@ fn placement(pass: &Pass<'_>) -> [(&'static str, String, &'static str); 3] {
         (
             home::placement::ENTRY,
             home::placement::published(pass.ring),
-            "with the home's nodesPerRack and racks[].tokens. If the home has only grown, keep the following ring, and run `kubectl dynomite join` again",
+            "with the home's nodesPerRack and racks[].tokens. If the home has only grown, keep the follower ring, and run `kubectl dynomite join` again",
         ),
         (
             "hash",
@@ -97,7 +97,7 @@ pub(super) fn read(
         .find(|(key, own, _)| link_entry(copy, key) != own)
     {
         return Err(format!(
-            "the rings differ in their {key}, and would place keys on different nodes: create the following ring {remedy}"
+            "the rings differ in their {key}, and would place keys on different nodes: create the follower ring {remedy}"
         ));
     }
     let (host, port) = address(link_entry(copy, "address"), PORT_SECURE).map_err(|why| format!("its address is invalid ({why}): correct spec.gateway.address of the other ring, and copy its Secret again"))?;
