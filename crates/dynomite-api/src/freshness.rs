@@ -350,8 +350,8 @@ fn best_ranked<'v, 'a>(volumes: &[&'v Volume<'a>]) -> Option<&'v Volume<'a>> {
         let at = volume
             .applied_position
             .filter(|_| volume.history().is_some())?;
-        // On a tie, prefer an exact position, because the other replicas can resume from it without
-        // a copy.
+        // On a tie, prefer a volume whose files end exactly at the recorded log position, over one
+        // whose files may contain later writes. The other replicas can then resume without a copy.
         Some((
             (
                 at.rank(),

@@ -255,7 +255,7 @@ impl Unpack {
         self
     }
 
-    /// Consumes bytes of `input` and appends about [`OUTPUT`] bytes at most to `out`. Call it until
+    /// Consumes bytes of `input` and appends up to about [`OUTPUT`] bytes to `out`. Call it until
     /// the input is empty.
     pub fn push(&mut self, input: &mut &[u8], out: &mut Vec<u8>) -> Result<(), EnvelopeError> {
         let limit = out.len() + OUTPUT;

@@ -177,7 +177,7 @@ pub fn missing_finished(conditions: &[Condition]) -> Option<Condition> {
     })
 }
 
-/// Sets the condition Verified of a backup; `None` while the verification runs.
+/// Sets the condition Verified of a backup. Pass `None` while the verification runs.
 pub fn set_verified(
     conditions: &mut Vec<Condition>,
     verified: Option<bool>,

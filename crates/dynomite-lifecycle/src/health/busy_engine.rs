@@ -1,9 +1,10 @@
 //! Distinguishes a hung engine from an engine that does not respond because it is computing or
 //! waiting for CPU.
 //!
-//! A large request keeps the engines of all replicas busy, so it must not make them all unready.
-//! Restarting a CPU-starved engine gives it no more CPU, and costs a warm-up. So an endless loop is
-//! recognised by the CPU time that it uses, not by the elapsed time.
+//! A large request keeps the engines of all replicas busy, and must not make all replicas unready.
+//! Restarting a CPU-starved engine gives it no more CPU, and costs a warm-up. But an engine that is
+//! stuck in an endless loop also computes. To detect that case, this module limits the CPU time that
+//! an engine may use without responding, not the elapsed time.
 
 use std::time::Duration;
 

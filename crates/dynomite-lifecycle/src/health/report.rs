@@ -110,8 +110,8 @@ impl View<'_> {
             Err(why) if why.0 == reason::AWAITING_SERVE => {
                 (NodePhase::Held, why, Some(Awaiting::Serve))
             }
-            // Report `Serving` although the node is not ready. Its data keeps its proof, and it
-            // serves its open connections as best it can.
+            // Report `Serving` although the node is not ready. Its data is still complete, and the
+            // node serves its open connections as best it can.
             Err(why) if why.0 == reason::LEFT_OUT => (NodePhase::Serving, why, None),
             Err(why) if why.0 == reason::RECORDING => (NodePhase::Starting, why, None),
             Err(why) if why.0 == reason::WRITES_MISSED => (NodePhase::WarmingUp, why, None),

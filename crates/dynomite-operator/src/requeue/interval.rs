@@ -33,7 +33,8 @@ const CONNECTED_RINGS_MAX: usize = 50;
 /// for this long.
 const STUCK_THRESHOLD: Duration = Duration::from_mins(1);
 
-/// How many clusters the operator manages. With many clusters, each is reconciled less often.
+/// The inputs that scale a cluster's resync interval. With many clusters, each is reconciled less
+/// often.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OperatorLoad {
     pub rings: usize,

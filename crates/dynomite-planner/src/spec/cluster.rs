@@ -258,9 +258,9 @@ impl Cluster {
         });
         let served_since = status.and_then(|s| s.served_since.as_ref()).map(|t| t.0);
         if served_since.is_none() {
-            // In a ring that has never served, treat the otherwise ignored fields as errors. If a
-            // new ring ignored its other datacenters, it would start empty instead of copying their
-            // data.
+            // `left_out` lists invalid fields that a serving ring just ignores. For a ring that has
+            // never served, they are errors: if a new ring ignored its other datacenters, it would
+            // start empty instead of copying their data.
             found.append(&mut left_out);
         }
         let backup = || status.iter().flat_map(|s| &s.backup);

@@ -18,9 +18,9 @@ const JOURNAL_LEAST: u64 = 1 << 20;
 /// code and connections (`ENGINE_BASE`).
 const ENGINE_LOG: u64 = 64 << 20;
 const ENGINE_BASE: u64 = 32 << 20;
-/// A journal's size is at most the engine's spare memory divided by `MEMORY_SHARE`, and the
-/// volume's size divided by `VOLUME_SHARE`. A journal can use 1.5 times its size, because it also
-/// keeps writes that were already delivered.
+/// Two limits apply to a journal's configured size: half of the engine's spare memory, and an eighth
+/// of the volume. They leave a margin, because a journal also keeps writes that were already
+/// delivered, and so can grow to 1.5 times its configured size.
 const MEMORY_SHARE: u64 = 2;
 const VOLUME_SHARE: u64 = 8;
 
