@@ -27,3 +27,28 @@ pub(crate) fn build(stage: &Stage) -> Result<PathBuf> {
     process::run(mdbook.arg("--dest-dir").arg(&site), stage)?;
     Ok(site)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::filesystem::read_text;
+
+    /// The site's search ranks a match in a heading above a match in the text.
+    #[test]
+    fn the_terms_that_users_search_for_are_in_headings() {
+        for (term, page) in [
+            ("TTL", "reference/ttl.md"),
+            ("Raft", "internals/consensus.md"),
+            ("CPU", "guides/changes.md"),
+            ("CPU", "reference/thresholds.md"),
+            ("permissions", "reference/plugin.md"),
+            ("errors", "reference/errors.md"),
+        ] {
+            let docs = workspace::root().join("docs");
+            let text = read_text(&docs.join(page)).unwrap();
+            let mut headings = text.lines().filter(|it| it.starts_with('#'));
+            assert!(headings.any(|it| it.contains(term)), "{page}: {term}");
+            assert!(read_text(&docs.join("SUMMARY.md")).unwrap().contains(page));
+        }
+    }
+}
