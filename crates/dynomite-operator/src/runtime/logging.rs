@@ -8,11 +8,8 @@ use super::flags::LogFormat;
 
 /// Starts logging. An invalid filter is an error, so that a typo does not silence the operator.
 pub fn start(format: LogFormat, filter: &str) -> Result<(), String> {
-    // Quieten two of kube's log targets. Its `Controller` opens a span around every reconcile,
-    // which would only repeat what each line says. Its client logs each error that it also returns,
-    // so the error would appear twice.
-    let directives =
-        format!("{filter},kube_runtime::controller=warn,kube_client::client::builder=off");
+    // kube's client logs each error that it also returns, so the error would appear twice.
+    let directives = format!("{filter},kube_client::client::builder=off");
     let filter = EnvFilter::try_new(directives)
         .map_err(|error| format!("--log-level {filter:?} cannot be read: {error}"))?;
     let log = tracing_subscriber::fmt()

@@ -2,9 +2,7 @@
 //! signal arrives.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use ::http::{HeaderValue, header};
 use dynomite_planner::Defaults;
 use futures::StreamExt;
 use futures::future::join_all;
@@ -16,6 +14,7 @@ use kube_runtime::events::{Recorder, Reporter};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
+use super::api_client::{self, API_TIMEOUT};
 use super::flags::{Options, PullPolicy};
 use super::lease::Election;
 use super::{http, server_version};
@@ -28,8 +27,6 @@ use crate::watch::cache::Scope;
 
 /// The name of the operator in Events.
 const NAME: &str = "dynomite-operator";
-/// The timeout for connecting and writing to the API server, and for the request for its version.
-const API_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
@@ -181,20 +178,10 @@ fn what_to_watch(options: &Options) -> (Vec<Scope>, bool) {
 }
 
 async fn client() -> Result<Client, RunError> {
-    let mut config = Config::infer()
+    let config = Config::infer()
         .await
         .map_err(|error| RunError::Config(error.to_string()))?;
-    // Set no read timeout: it limits the time without data, so it would cut off idle watches.
-    config.write_timeout = Some(API_TIMEOUT);
-    config.connect_timeout = Some(API_TIMEOUT);
-    // Turn off the client's own retries: they would skip the leadership check, and the lease may
-    // have been lost meanwhile. The next reconcile retries instead.
-    config.default_retry = false;
-    config.headers.push((
-        header::USER_AGENT,
-        HeaderValue::from_static(concat!("dynomite-operator/", env!("CARGO_PKG_VERSION"))),
-    ));
-    Ok(Client::try_from(config)?)
+    Ok(api_client::new(config)?)
 }
 
 fn identity(options: &Options) -> String {
