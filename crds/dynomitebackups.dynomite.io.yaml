@@ -52,8 +52,8 @@ spec:
         properties:
           spec:
             description: |-
-              A backup of a ring: one snapshot of each token, and a manifest, which is
-              written last. It can be restored once its condition Completed is True.
+              A backup of a ring: a snapshot of each token, and a manifest that lists them. It can be restored
+              once its condition Completed is True.
             properties:
               cluster:
                 description: The DynomiteCluster to back up, in the same namespace.
@@ -67,19 +67,17 @@ spec:
                   rule: self.matches(r'^[a-z]([-a-z0-9]*[a-z0-9])?$')
               deletionPolicy:
                 default: Retain
-                description: |-
-                  The fate of the stored backup when this object is deleted: Retain keeps it, Delete deletes
-                  it, the manifest first.
+                description: Whether the stored backup is kept (Retain) or deleted (Delete) when this object is deleted.
                 enum:
                 - Retain
                 - Delete
                 type: string
               directory:
                 description: |-
-                  The key prefix of a backup that is already in the store, as in
+                  The key prefix of an existing backup, as in
                   dynomite/shop/ring/0d3f8a6e-1f0b-4c55-9d9e-0a5a3a1c2b3d/20261120T000000Z-00c0ffee00c0ffee-nightly/.
-                  Then no backup is taken: this object describes the existing backup and never deletes it.
-                  Absent: a new backup is taken.
+                  This object then only describes that backup, and never deletes it. Absent: a new backup is
+                  taken.
                 maxLength: 1024
                 minLength: 1
                 type: string
@@ -88,10 +86,10 @@ spec:
                   rule: self.matches(r'^[-\w.]+(/[-\w.]+)*/?$')
               keep:
                 default: false
-                description: 'true exempts the backup from the cluster''s retention: it stays until a person deletes it.'
+                description: 'true exempts the backup from the cluster''s retention: it stays until you delete it.'
                 type: boolean
               sourceCluster:
-                description: 'With time: the cluster that wrote the archive. Absent: the cluster of this backup.'
+                description: 'If time is set, the cluster that wrote the archive. Absent: this cluster.'
                 properties:
                   name:
                     description: The cluster's name.
@@ -115,22 +113,23 @@ spec:
                 type: object
               store:
                 description: |-
-                  The store to write to, a name in the cluster's spec.backup.stores. Absent: the first store,
-                  or with time the store of spec.backup.log.
+                  The backup store, a name in the cluster's spec.backup.stores. Absent: the first one, or
+                  spec.backup.log.store if time is set.
                 maxLength: 63
                 minLength: 1
                 type: string
               time:
                 description: |-
-                  Derives the backup from the archive of spec.backup.log: it gets the data of this moment, as in
-                  2026-11-20T17:03:12.345Z, or of the last archived moment with latest. Absent: the present data.
+                  Derives a point-in-time backup from the archive of spec.backup.log. Give a time, as in
+                  2026-11-20T17:03:12.345Z, or latest for the last archived moment. Absent: the current data
+                  is backed up.
                 maxLength: 64
                 minLength: 1
                 type: string
               verify:
                 description: |-
-                  true verifies the backup by loading it into a scratch store, false does not. Absent: the
-                  cluster's spec.backup.verify decides. May be set at any time.
+                  Whether a temporary pod test-loads the backup. Absent: the cluster's spec.backup.verify
+                  decides. May be set at any time.
                 type: boolean
             required:
             - cluster
@@ -154,28 +153,27 @@ spec:
             description: The progress and result of a backup.
             properties:
               base:
-                description: For a derived backup, the key prefix of the backup with which the replay begins.
+                description: For a point-in-time backup, the key prefix of the backup that the log is replayed onto.
                 type: string
               bytes:
-                description: Bytes of data, as the stores wrote it.
+                description: The bytes of data before compression.
                 format: int64
                 minimum: 0.0
                 type: integer
               cleaning:
-                description: Whether objects of abandoned attempts still have to be removed.
+                description: Whether files of abandoned attempts have yet to be deleted.
                 type: boolean
               clusterUid:
                 description: The UID of the cluster.
                 type: string
               completedAt:
-                description: When the manifest was written.
+                description: When the backup was completed.
                 format: date-time
                 type: string
               conditions:
                 description: |-
-                  Completed, Failed and Finished, in the form that kubectl wait understands.
-                  In the end Finished is True, with either Completed or Failed. Verified
-                  appears when a verification begins.
+                  Completed, Failed and Finished, for kubectl wait. In the end Finished is True, with either
+                  Completed or Failed. Verified appears when a verification begins.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -211,17 +209,15 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               credentials:
-                description: |-
-                  Identifies the version of the store's Secret that the nodes use. It reveals nothing of the
-                  Secret's content.
+                description: Which version of the backup store's Secret the nodes use. It reveals no secret.
                 type: string
               directory:
                 description: The key prefix of the backup's objects.
                 type: string
               id:
                 description: |-
-                  The name of the backup's directory in the store. It is chosen once, before anything is
-                  written.
+                  The name of the backup's directory in the backup store. It is chosen once, before anything
+                  is written.
                 type: string
               keys:
                 description: The number of keys, summed over all tokens.
@@ -232,7 +228,7 @@ spec:
                 description: The location of the backup, as a URL.
                 type: string
               manifestDigest:
-                description: SHA-256 of the manifest, which holds the digests of all objects.
+                description: SHA-256 of the manifest, the file that lists the backup's snapshots.
                 type: string
               message:
                 description: The reason in full, and what you can do.
@@ -248,8 +244,8 @@ spec:
                 type: string
               place:
                 description: |-
-                  The destination as the nodes get it: JSON, for the operator. It is written once, and emptied
-                  when nothing more will be stored or removed there.
+                  Internal: the destination that the nodes get, in JSON. It is written once, and emptied when
+                  nothing more will be stored or removed there.
                 type: string
               progress:
                 description: Finished tokens out of all tokens, such as 2/3.
@@ -258,12 +254,14 @@ spec:
                 description: The reason for the phase, one CamelCase word.
                 type: string
               replay:
-                description: 'What is replayed: JSON, for the operator. It is written once, and emptied at the end.'
+                description: |-
+                  Internal: the plan for replaying the log, in JSON. It is written once, and emptied at the
+                  end.
                 type: string
               retention:
                 description: |-
-                  Why the retention after this backup did not free all the space it should. Absent: there was
-                  no obstacle.
+                  Why deleting the expired backups after this backup did not free all their space. Absent:
+                  nothing was in the way.
                 properties:
                   message:
                     description: The cause, what to do, and when retention runs again.
@@ -276,7 +274,7 @@ spec:
                 - reason
                 type: object
               retentionDone:
-                description: Whether the retention that follows a completed backup is done.
+                description: Whether expired backups have been deleted after this one completed.
                 type: boolean
               size:
                 description: The stored size in readable form, such as 1.5Gi.
@@ -286,17 +284,17 @@ spec:
                 format: date-time
                 type: string
               store:
-                description: The store, a name in the cluster's spec.backup.stores.
+                description: The backup store, a name in spec.backup.stores.
                 type: string
               storedBytes:
-                description: Bytes in the store, after compression and encryption.
+                description: Bytes in the backup store, after compression and encryption.
                 format: int64
                 minimum: 0.0
                 type: integer
               time:
                 description: |-
-                  For a derived backup, the moment of its data. It is text, because times in resources have
-                  only whole seconds.
+                  For a point-in-time backup, the moment of its data. It is a string, because Kubernetes
+                  timestamps have only whole seconds.
                 type: string
               tokens:
                 description: The progress of each token.
@@ -319,7 +317,7 @@ spec:
                       minimum: 0.0
                       type: integer
                     entry:
-                      description: The snapshot's entry in the manifest, once it is done.
+                      description: The finished snapshot's entry in the backup manifest.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     failures:
@@ -371,7 +369,9 @@ spec:
                       minimum: 0.0
                       type: integer
                     unheardSince:
-                      description: Since when the node has not reported on the snapshot, or no node could take it.
+                      description: |-
+                        Since when the node has not reported on the snapshot, or no node has been available to take
+                        it.
                       format: date-time
                       type: string
                     updatedAt:
@@ -395,7 +395,7 @@ spec:
                     type: string
                   keys:
                     default: 0
-                    description: The number of keys that the scratch store had, summed over those tokens.
+                    description: The number of keys loaded, summed over those tokens.
                     format: int64
                     minimum: 0.0
                     type: integer
@@ -403,7 +403,7 @@ spec:
                     description: The reason in full.
                     type: string
                   missingSince:
-                    description: Since when the scratch store, or the credentials or key for the backup, have been missing.
+                    description: Since when the temporary pod, or the backup's credentials or key, have been missing.
                     format: date-time
                     type: string
                   phase:
@@ -443,9 +443,7 @@ spec:
                 format: date-time
                 type: string
               waitingSince:
-                description: |-
-                  Since when the backup has been waiting for something that is missing. Its time limit counts
-                  from this time.
+                description: Since when the backup has been blocked. Its timeout counts from this time.
                 format: date-time
                 type: string
             type: object

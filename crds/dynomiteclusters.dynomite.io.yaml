@@ -61,8 +61,8 @@ spec:
                 properties:
                   descriptionTokenSecret:
                     description: |-
-                      The Secret with the bearer token for the REST that describes the ring, in the entry
-                      `token`. Absent: none is needed.
+                      The Secret with the bearer token for the REST routes that describe the ring, in the entry
+                      `token`. Absent: no token is needed.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -71,7 +71,7 @@ spec:
                       rule: self.matches(r'^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
                   metricsTokenSecret:
                     description: |-
-                      The Secret with the bearer token for `/metrics` in the entry `token`. Absent: none is
+                      The Secret with the bearer token for `/metrics` in the entry `token`. Absent: no token is
                       needed.
                     maxLength: 253
                     minLength: 1
@@ -82,8 +82,9 @@ spec:
                   overlapSeconds:
                     default: 300
                     description: |-
-                      How many seconds the ring still accepts an earlier password or CA, or clients without a
-                      password or TLS. Applications must read the Secret `<cluster>-app` again within this time.
+                      The grace period after a change, in seconds. Meanwhile the ring still accepts the old
+                      password or CA, or clients without a password or TLS. Applications must reread the Secret
+                      `<cluster>-app` in this time.
                     format: int64
                     maximum: 2592000.0
                     minimum: 0.0
@@ -112,7 +113,7 @@ spec:
                           - message: 'give the name of an object in the cluster''s namespace, without the namespace, such as ring-keys: lower-case letters, digits, ''-'' and ''.'''
                             rule: self.matches(r'^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
                         key:
-                          description: The file's entry.
+                          description: The key of the file in the Secret or ConfigMap.
                           maxLength: 253
                           minLength: 1
                           type: string
@@ -180,7 +181,9 @@ spec:
                     properties:
                       intervalSeconds:
                         default: 10
-                        description: The longest pause between two uploads, from 1 to 300. Losing the whole ring loses about so many seconds.
+                        description: |-
+                          The longest interval between uploads, from 1 to 300. Losing the whole ring loses about this
+                          many seconds of writes.
                         format: int64
                         maximum: 300.0
                         minimum: 1.0
@@ -194,7 +197,7 @@ spec:
                         - message: 'give a whole number of hours, days or weeks, such as 12h, 30d or 8w: write months and years in days'
                           rule: self.matches('[1-9]') && self.matches(r'(?i)^\s*([1-9][0-9]{0,4}\s*(w|wks?|weeks?)\s*)?([1-9][0-9]{0,4}\s*(d|days?)\s*)?([1-9][0-9]{0,4}\s*(h(0m(0s)?)?|hrs?|hours?)\s*)?$')
                       store:
-                        description: The store; the first one when absent.
+                        description: 'The backup store for the archive. Absent: the first one.'
                         maxLength: 63
                         minLength: 1
                         type: string
@@ -215,8 +218,8 @@ spec:
                     type: string
                   retention:
                     description: |-
-                      How long backups are kept. Absent: for ever. The newest good backup of a store is never
-                      deleted, regardless of the rules.
+                      How long backups are kept. Absent: for ever. The newest good backup in each backup store is
+                      never deleted.
                     properties:
                       age:
                         description: Keep backups up to this age, as in 12h, 30d, 30 days or 8w.
@@ -226,7 +229,7 @@ spec:
                         - message: 'give a whole number of hours, days or weeks, such as 12h, 30d or 8w: write months and years in days'
                           rule: self.matches('[1-9]') && self.matches(r'(?i)^\s*([1-9][0-9]{0,4}\s*(w|wks?|weeks?)\s*)?([1-9][0-9]{0,4}\s*(d|days?)\s*)?([1-9][0-9]{0,4}\s*(h(0m(0s)?)?|hrs?|hours?)\s*)?$')
                       count:
-                        description: Keep this many of the newest backups in each store.
+                        description: Keep this many of the newest backups in each backup store.
                         format: int64
                         maximum: 10000.0
                         minimum: 1.0
@@ -262,14 +265,14 @@ spec:
                         startingDeadlineSeconds:
                           description: |-
                             How many seconds late a missed backup may still begin. Backups are missed while the operator
-                            is away or the schedule is suspended. Only one is taken, however many were missed. Absent:
+                            is down or the schedule is suspended. Only one is taken, however many were missed. Absent:
                             no deadline.
                           format: int64
                           maximum: 31536000.0
                           minimum: 10.0
                           type: integer
                         store:
-                          description: The store; the first one when absent.
+                          description: 'The backup store. Absent: the first one.'
                           maxLength: 63
                           minLength: 1
                           type: string
@@ -294,7 +297,9 @@ spec:
                     - name
                     x-kubernetes-list-type: map
                   scratchVolume:
-                    description: 'Gives the pod that verifies and replays a volume claim. Absent: it uses its machine''s disk.'
+                    description: |-
+                      A volume claim for the pod that verifies backups and replays logs. Absent: it uses its
+                      machine's disk.
                     properties:
                       className:
                         description: 'Its StorageClass. Absent: storage.className.'
@@ -319,19 +324,19 @@ spec:
                   source:
                     default: Replication
                     description: |-
-                      The source of a node's snapshot. Replication is the stream that a replica would get, and
-                      needs no disk. File is a file that the store saves; use it for slow object storage, because
-                      then nothing waits for the upload.
+                      How a node gets its snapshot. Replication reads the store's replication stream, and needs no
+                      disk. File has the store save a file first; use it for slow object storage, so that the
+                      store does not wait for the upload.
                     enum:
                     - Replication
                     - File
                     type: string
                   stores:
                     description: |-
-                      The stores for backups. The first is the default. To keep independent copies, use stores of
+                      The buckets or volumes for backups. The first is the default. For independent copies, use
                       different vendors and give each its own schedule.
                     items:
-                      description: A store for backups.
+                      description: A bucket or volume for backups.
                       properties:
                         azure:
                           description: Azure Blob Storage.
@@ -443,9 +448,7 @@ spec:
                           - message: 'prefix is a path within the bucket, without scheme and bucket, such as team/backups: letters, digits, ''-'', ''_'' and ''.'', with single slashes'
                             rule: self.matches(r'^/?([-\w.]*[-\w][-\w.]*(/|$))*$')
                         proxy:
-                          description: |-
-                            The HTTP proxy through which the pods reach the store. Absent: they
-                            connect directly.
+                          description: 'The HTTP proxy through which the pods reach the bucket. Absent: no proxy.'
                           properties:
                             credentialsSecret:
                               description: |-
@@ -498,10 +501,10 @@ spec:
                                 rule: self.matches(r'^https?://\S+$') && !self.matches('://.*://')
                             identity:
                               description: |-
-                                A role for the bucket, assumed with a token of the pods' ServiceAccount. Use it when the
-                                service's STS trusts this cluster and no webhook of the cloud gives pods an identity. Keys
-                                in credentialsSecret take precedence. Adding it replaces the pods one by one. Absent: the
-                                identity that the cloud gives the pods.
+                                An IAM role that the pods assume with their ServiceAccount token. Use it if the service's
+                                STS trusts this cluster and no cloud webhook gives pods an identity. Keys in
+                                credentialsSecret take precedence. Adding it replaces the pods one by one. Absent: the
+                                cloud's identity for the pods.
                               properties:
                                 audience:
                                   description: 'The token''s audience, as the service expects it. Absent: sts.amazonaws.com.'
@@ -571,18 +574,18 @@ spec:
                   suspend:
                     default: false
                     description: |-
-                      true suspends all schedules. Backups that a person requests are still taken, and running
-                      backups continue.
+                      true suspends all schedules. Backups that you request are still taken, and running backups
+                      continue.
                     type: boolean
                   verify:
                     description: |-
-                      Verifies backups: a temporary pod loads each into a scratch store and compares the result
-                      with the manifest. With log, a replay is rehearsed too. Absent: only backups with their own spec.verify set to true are verified.
+                      Verifies backups by loading each in a temporary pod. If log is set, a replay is tested too.
+                      Absent: only backups that set spec.verify are verified.
                     properties:
                       interval:
                         description: |-
-                          The least time between two verifications of a store, as in 24h, 7d or 1w. Absent: verify
-                          each time a backup is completed.
+                          The least time between two verifications in a backup store, as in 24h, 7d or 1w. Absent:
+                          verify every completed backup.
                         maxLength: 64
                         type: string
                         x-kubernetes-validations:
@@ -593,7 +596,7 @@ spec:
                 - stores
                 type: object
                 x-kubernetes-validations:
-                - message: 'backup.schedules[].store names no store: add it to backup.stores, or leave it out for the first one'
+                - message: 'backup.schedules[].store is unknown: add it to backup.stores, or leave it out for the first one'
                   rule: self.schedules.all(s, !has(s.store) || self.stores.exists(p, p.name == s.store))
                 - message: 'backup.bandwidthLimit is bytes per second, at least 64Ki, such as 50Mi: a slower copy would not end before the next one begins'
                   rule: '!has(self.bandwidthLimit) || (isQuantity(string(self.bandwidthLimit)) && quantity(string(self.bandwidthLimit)).compareTo(quantity(''64Ki'')) >= 0)'
@@ -624,7 +627,7 @@ spec:
                             type: string
                           file:
                             description: |-
-                              A file that any Redis or Valkey has saved (dump.rdb), by its whole key in the bucket. The
+                              A file that any Redis or Valkey has saved (dump.rdb), by its full key in the bucket. The
                               store's prefix is not added.
                             maxLength: 1024
                             minLength: 1
@@ -643,8 +646,8 @@ spec:
                             x-kubernetes-list-type: set
                           id:
                             description: |-
-                              A backup in the store, by the name of its directory or the name it was given. Its
-                              DynomiteBackup need not exist any more.
+                              A stored backup, by the name of its directory or the name it was given. It needs no
+                              DynomiteBackup.
                             maxLength: 300
                             minLength: 1
                             type: string
@@ -652,10 +655,10 @@ spec:
                             - message: id is a backup's name, or the last part of its directory without slashes, such as 20261120T000000Z-00c0ffee00c0ffee-nightly
                               rule: self.matches(r'^[-\w.]+$')
                           latest:
-                            description: true restores the newest good backup in the store that has keys.
+                            description: true restores the newest good backup that is not empty.
                             type: boolean
                           manager:
-                            description: RDB files of Dynomite-manager.
+                            description: RDB files that Netflix's Dynomite-manager saved.
                             properties:
                               base:
                                 default: backup
@@ -698,8 +701,8 @@ spec:
                             type: object
                           time:
                             description: |-
-                              The data of this moment, from the archive of spec.backup.log, as in 2026-11-20T17:03:12.345Z.
-                              latest is the last moment that the archive has.
+                              Point-in-time restore from the archive of spec.backup.log. Give a time, as in
+                              2026-11-20T17:03:12.345Z, or latest for the last archived moment.
                             maxLength: 64
                             minLength: 1
                             type: string
@@ -711,8 +714,8 @@ spec:
                           rule: '!has(self.latest) || self.latest'
                       removeExpiry:
                         description: |-
-                          true restores every key without its expiry, also the keys that have
-                          expired since the backup. Fields of hashes keep their expiry.
+                          true restores every key without its TTL, including keys that have expired since the backup.
+                          Hash fields keep their TTL.
                         type: boolean
                       sourceCluster:
                         description: The cluster that took the backup, if it has another name.
@@ -738,7 +741,7 @@ spec:
                         - name
                         type: object
                       store:
-                        description: 'The store, a name in this cluster''s spec.backup.stores. Absent: the first store.'
+                        description: 'The backup store, a name in spec.backup.stores. Absent: the first one.'
                         maxLength: 63
                         minLength: 1
                         type: string
@@ -779,7 +782,7 @@ spec:
                     default: true
                     description: |-
                       Whether keys that differ are repaired. The state of the majority of replicas wins. Without a
-                      majority, the value of the first rack that has one wins.
+                      majority, the value of the first rack that has the key wins.
                     type: boolean
                 type: object
               consistency:
@@ -805,9 +808,9 @@ spec:
                   read:
                     default: DC_ONE
                     description: |-
-                      For reads: `DC_ONE` asks the replica in the client's rack, `DC_QUORUM` a
-                      majority of the racks. `DC_SAFE_QUORUM` is the same, except in a classical ring: there the
-                      majority must agree.
+                      For reads: `DC_ONE` asks the replica in the client's rack, `DC_QUORUM` a majority of the
+                      racks. `DC_SAFE_QUORUM` is like `DC_QUORUM`, but in a ring without leaders the answers must
+                      also be equal.
                     enum:
                     - DC_ONE
                     - DC_QUORUM
@@ -961,11 +964,11 @@ spec:
                         maxLength: 1024
                         x-kubernetes-preserve-unknown-fields: true
                       servers:
-                        description: 'Refused: the store''s socket opens when its data is whole.'
+                        description: 'Refused: the store''s socket opens when its data is complete.'
                         maxLength: 1024
                         x-kubernetes-preserve-unknown-fields: true
                       start_state:
-                        description: 'Refused: the sidecar leads the engine''s state.'
+                        description: 'Refused: the sidecar controls the engine''s state.'
                         maxLength: 1024
                         x-kubernetes-preserve-unknown-fields: true
                       stats_listen:
@@ -1009,9 +1012,9 @@ spec:
                       rule: '!has(dyn(self).read_consistency)'
                     - message: 'dynomite.settings holds a key that the operator sets itself, leave it out: redis (spec.store.kind decides it)'
                       rule: '!has(dyn(self).redis)'
-                    - message: 'dynomite.settings holds a key that the operator sets itself, leave it out: servers (the store''s socket opens when its data is whole)'
+                    - message: 'dynomite.settings holds a key that the operator sets itself, leave it out: servers (the store''s socket opens when its data is complete)'
                       rule: '!has(dyn(self).servers)'
-                    - message: 'dynomite.settings holds a key that the operator sets itself, leave it out: start_state (the sidecar leads the engine''s state)'
+                    - message: 'dynomite.settings holds a key that the operator sets itself, leave it out: start_state (the sidecar controls the engine''s state)'
                       rule: '!has(dyn(self).start_state)'
                     - message: 'dynomite.settings holds a key that the operator sets itself, leave it out: stats_listen (only the sidecar may reach the engine''s REST)'
                       rule: '!has(dyn(self).stats_listen)'
@@ -1044,18 +1047,18 @@ spec:
                   rule: '!(has(self.resources) && has(self.resources.requests) && has(self.resources.requests.memory)) || !(type(self.resources.requests[''memory'']) == int || isQuantity(self.resources.requests[''memory''])) || [quantity(string(self.resources.requests[''memory'']))].all(q, !(q.isLessThan(quantity(''1Mi'')) && !(q.compareTo(quantity(''0'')) == 0)) || (oldSelf.hasValue() ? has(oldSelf.value().resources) && has(oldSelf.value().resources.requests) && has(oldSelf.value().resources.requests.memory) && self.resources.requests[''memory''] in [oldSelf.value().resources.requests.memory] : q.isGreaterThan(quantity(''0''))))'
                 - fieldPath: .resources.requests.cpu
                   message: requests.cpu needs another unit, such as m
-                  messageExpression: '''requests.cpu is %s processors: did you mean %sm?''.format([self.resources.requests[''cpu''], self.resources.requests[''cpu''] == 0 || self.resources.requests[''cpu''] == ''0'' ? dyn(10) : type(self.resources.requests[''cpu'']) == int ? self.resources.requests[''cpu''] : dyn(self.resources.requests[''cpu''].find(''[0-9.]+''))])'
+                  messageExpression: '''requests.cpu is %s CPUs: did you mean %sm?''.format([self.resources.requests[''cpu''], self.resources.requests[''cpu''] == 0 || self.resources.requests[''cpu''] == ''0'' ? dyn(10) : type(self.resources.requests[''cpu'']) == int ? self.resources.requests[''cpu''] : dyn(self.resources.requests[''cpu''].find(''[0-9.]+''))])'
                   optionalOldSelf: true
                   rule: '!(has(self.resources) && has(self.resources.requests) && has(self.resources.requests.cpu)) || !(type(self.resources.requests[''cpu'']) == int || isQuantity(self.resources.requests[''cpu''])) || [quantity(string(self.resources.requests[''cpu'']))].all(q, !(!q.isLessThan(quantity(''1k''))) || (oldSelf.hasValue() ? has(oldSelf.value().resources) && has(oldSelf.value().resources.requests) && has(oldSelf.value().resources.requests.cpu) && self.resources.requests[''cpu''] in [oldSelf.value().resources.requests.cpu] : false))'
                 - fieldPath: .resources.limits.cpu
                   message: limits.cpu needs another unit, such as m
-                  messageExpression: '''limits.cpu is %s processors: did you mean %sm?''.format([self.resources.limits[''cpu''], self.resources.limits[''cpu''] == 0 || self.resources.limits[''cpu''] == ''0'' ? dyn(10) : type(self.resources.limits[''cpu'']) == int ? self.resources.limits[''cpu''] : dyn(self.resources.limits[''cpu''].find(''[0-9.]+''))])'
+                  messageExpression: '''limits.cpu is %s CPUs: did you mean %sm?''.format([self.resources.limits[''cpu''], self.resources.limits[''cpu''] == 0 || self.resources.limits[''cpu''] == ''0'' ? dyn(10) : type(self.resources.limits[''cpu'']) == int ? self.resources.limits[''cpu''] : dyn(self.resources.limits[''cpu''].find(''[0-9.]+''))])'
                   optionalOldSelf: true
                   rule: '!(has(self.resources) && has(self.resources.limits) && has(self.resources.limits.cpu)) || !(type(self.resources.limits[''cpu'']) == int || isQuantity(self.resources.limits[''cpu''])) || [quantity(string(self.resources.limits[''cpu'']))].all(q, !(!q.isLessThan(quantity(''1k''))) || (oldSelf.hasValue() ? has(oldSelf.value().resources) && has(oldSelf.value().resources.limits) && has(oldSelf.value().resources.limits.cpu) && self.resources.limits[''cpu''] in [oldSelf.value().resources.limits.cpu] : has(self.resources.requests) && has(self.resources.requests.cpu)))'
               gateway:
                 description: |-
-                  How linked datacenters reach this ring. With this field or with a home, the ring has a gateway
-                  and publishes the Secret `<cluster>-link`.
+                  How other datacenters reach this ring. If this or home is set, the ring gets a gateway
+                  Service and publishes the Secret `<cluster>-link`.
                 properties:
                   address:
                     description: |-
@@ -1121,9 +1124,7 @@ spec:
                 properties:
                   failureThreshold:
                     default: 2
-                    description: |-
-                      How many failed checks in a row make a node unhealthy. A process that
-                      ended counts at once.
+                    description: How many failed checks in a row make a node unhealthy. A process exit does so at once.
                     format: int64
                     maximum: 20.0
                     minimum: 1.0
@@ -1137,7 +1138,7 @@ spec:
                     type: integer
                   probePeriodSeconds:
                     default: 1
-                    description: How often Kubernetes asks whether the node is ready, seconds.
+                    description: The period of the readiness probe, seconds.
                     format: int32
                     maximum: 60.0
                     minimum: 1.0
@@ -1157,7 +1158,7 @@ spec:
                 type: boolean
               home:
                 description: |-
-                  The datacenter that orders the writes of all datacenters. Absent: each one forwards its writes
+                  The datacenter that orders the writes of all datacenters. Absent: each forwards its writes
                   to the others, which may miss some.
                 properties:
                   datacenter:
@@ -1170,14 +1171,14 @@ spec:
                       rule: self.matches(r'^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
                   detached:
                     description: |-
-                      A following ring delivers its pending writes, and then closes its links, so that the home can
-                      grow. It keeps its data, answers DC_ONE reads, and refuses writes.
+                      true makes this ring deliver its pending writes and disconnect from the home, so that the
+                      home can be scaled up. The ring keeps its data, answers DC_ONE reads, and refuses writes.
                     type: boolean
                   epoch:
                     default: 1
                     description: |-
-                      Counts the homes. To switch over, name a following ring's own datacenter in its spec, with an
-                      epoch above status.home.epoch.
+                      The home's epoch, a version number that grows with each new home. To make another ring the
+                      home, edit that ring: set datacenter to its own, and epoch above status.home.epoch.
                     format: int64
                     maximum: 16383.0
                     minimum: 1.0
@@ -1192,16 +1193,17 @@ spec:
                     type: integer
                   journalSize:
                     description: |-
-                      How much of its local writes each token keeps for the home before it refuses more; 64Mi when
-                      absent. The operator lowers it to fit the engine's memory limit and the volume.
+                      How many bytes of writes per token may wait to reach the home before more are refused.
+                      Absent: 64Mi. The operator lowers it to fit the engine's memory and the volume.
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: home.journalSize must be a quantity of at least 1Mi, such as 256Mi
                       rule: isQuantity(string(self)) && !quantity(string(self)).isLessThan(quantity('1Mi'))
                   localWrites:
                     description: |-
-                      While this ring follows, it answers plain writes and reads itself, also without the home, and
-                      delivers the writes afterwards. Quorum reads may then miss the latest writes of other datacenters.
+                      While this ring is not the home, it answers simple writes and reads itself, even if the home
+                      is unreachable, and delivers the writes later. Quorum reads may then miss the latest writes
+                      of other datacenters.
                     type: boolean
                 required:
                 - datacenter
@@ -1214,9 +1216,11 @@ spec:
                 - message: 'home.forceEpoch is above home.epoch, and would force a later switchover: set it to the epoch, or leave it out'
                   rule: '!has(self.forceEpoch) || self.forceEpoch <= self.epoch'
               maintenanceWindows:
-                description: 'The times at which a change may replace healthy pods. Repairs never wait. Absent: any time.'
+                description: |-
+                  When a change may replace healthy pods. The repair of a broken node never waits. Absent: any
+                  time.
                 items:
-                  description: A recurring time in which pods may roll.
+                  description: A recurring period for rolling restarts.
                   properties:
                     cron:
                       description: |-
@@ -1228,7 +1232,7 @@ spec:
                       - message: 'cron has five fields (minute, hour, day of the month, month, day of the week), such as ''30 2 * * *'' or ''0 */6 * * *'', or is @hourly, @daily, @weekly, @monthly or @yearly: leave seconds and year out, and put a time zone into timeZone'
                         rule: self.matches(r'(?i)^\s*((\S+\s+){4}\S+|@?(hourly|daily|midnight|weekly|monthly|yearly|annually))\s*$')
                     durationMinutes:
-                      description: How many minutes the window stays open. An unfinished roll goes on in the next window.
+                      description: How many minutes it stays open. An unfinished restart continues in the next window.
                       format: int64
                       maximum: 10080.0
                       minimum: 1.0
@@ -2531,12 +2535,12 @@ spec:
                   rule: '!(has(self.sidecarResources) && has(self.sidecarResources.requests) && has(self.sidecarResources.requests.memory)) || !(type(self.sidecarResources.requests[''memory'']) == int || isQuantity(self.sidecarResources.requests[''memory''])) || [quantity(string(self.sidecarResources.requests[''memory'']))].all(q, !(q.isLessThan(quantity(''1Mi'')) && !(q.compareTo(quantity(''0'')) == 0)) || (oldSelf.hasValue() ? has(oldSelf.value().sidecarResources) && has(oldSelf.value().sidecarResources.requests) && has(oldSelf.value().sidecarResources.requests.memory) && self.sidecarResources.requests[''memory''] in [oldSelf.value().sidecarResources.requests.memory] : q.isGreaterThan(quantity(''0''))))'
                 - fieldPath: .sidecarResources.requests.cpu
                   message: requests.cpu needs another unit, such as m
-                  messageExpression: '''requests.cpu is %s processors: did you mean %sm?''.format([self.sidecarResources.requests[''cpu''], self.sidecarResources.requests[''cpu''] == 0 || self.sidecarResources.requests[''cpu''] == ''0'' ? dyn(10) : type(self.sidecarResources.requests[''cpu'']) == int ? self.sidecarResources.requests[''cpu''] : dyn(self.sidecarResources.requests[''cpu''].find(''[0-9.]+''))])'
+                  messageExpression: '''requests.cpu is %s CPUs: did you mean %sm?''.format([self.sidecarResources.requests[''cpu''], self.sidecarResources.requests[''cpu''] == 0 || self.sidecarResources.requests[''cpu''] == ''0'' ? dyn(10) : type(self.sidecarResources.requests[''cpu'']) == int ? self.sidecarResources.requests[''cpu''] : dyn(self.sidecarResources.requests[''cpu''].find(''[0-9.]+''))])'
                   optionalOldSelf: true
                   rule: '!(has(self.sidecarResources) && has(self.sidecarResources.requests) && has(self.sidecarResources.requests.cpu)) || !(type(self.sidecarResources.requests[''cpu'']) == int || isQuantity(self.sidecarResources.requests[''cpu''])) || [quantity(string(self.sidecarResources.requests[''cpu'']))].all(q, !(!q.isLessThan(quantity(''1k''))) || (oldSelf.hasValue() ? has(oldSelf.value().sidecarResources) && has(oldSelf.value().sidecarResources.requests) && has(oldSelf.value().sidecarResources.requests.cpu) && self.sidecarResources.requests[''cpu''] in [oldSelf.value().sidecarResources.requests.cpu] : false))'
                 - fieldPath: .sidecarResources.limits.cpu
                   message: limits.cpu needs another unit, such as m
-                  messageExpression: '''limits.cpu is %s processors: did you mean %sm?''.format([self.sidecarResources.limits[''cpu''], self.sidecarResources.limits[''cpu''] == 0 || self.sidecarResources.limits[''cpu''] == ''0'' ? dyn(10) : type(self.sidecarResources.limits[''cpu'']) == int ? self.sidecarResources.limits[''cpu''] : dyn(self.sidecarResources.limits[''cpu''].find(''[0-9.]+''))])'
+                  messageExpression: '''limits.cpu is %s CPUs: did you mean %sm?''.format([self.sidecarResources.limits[''cpu''], self.sidecarResources.limits[''cpu''] == 0 || self.sidecarResources.limits[''cpu''] == ''0'' ? dyn(10) : type(self.sidecarResources.limits[''cpu'']) == int ? self.sidecarResources.limits[''cpu''] : dyn(self.sidecarResources.limits[''cpu''].find(''[0-9.]+''))])'
                   optionalOldSelf: true
                   rule: '!(has(self.sidecarResources) && has(self.sidecarResources.limits) && has(self.sidecarResources.limits.cpu)) || !(type(self.sidecarResources.limits[''cpu'']) == int || isQuantity(self.sidecarResources.limits[''cpu''])) || [quantity(string(self.sidecarResources.limits[''cpu'']))].all(q, !(!q.isLessThan(quantity(''1k''))) || (oldSelf.hasValue() ? has(oldSelf.value().sidecarResources) && has(oldSelf.value().sidecarResources.limits) && has(oldSelf.value().sidecarResources.limits.cpu) && self.sidecarResources.limits[''cpu''] in [oldSelf.value().sidecarResources.limits.cpu] : has(self.sidecarResources.requests) && has(self.sidecarResources.requests.cpu)))'
               racks:
@@ -2571,8 +2575,8 @@ spec:
                         rule: self.all(key, key.matches(r'^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-\w.]{0,61}[A-Za-z0-9])?$'))
                     tokens:
                       description: |-
-                        The nodes' tokens, in the order of the pods. Absent: spread evenly, as
-                        Dynomite-manager did it. They can change only together with nodesPerRack.
+                        The nodes' tokens, in the order of the pods. Absent: spread evenly, as Netflix's
+                        Dynomite-manager does. They can change only together with nodesPerRack.
                       items:
                         format: int64
                         maximum: 4294967295.0
@@ -2651,13 +2655,13 @@ spec:
                 default:
                   afterwards: Serve
                   waitSeconds: 300
-                description: The recovery when no node of a token can prove that its data is complete.
+                description: What to do when no node of a token can prove that its data is complete.
                 properties:
                   afterwards:
                     default: Serve
                     description: |-
                       The action after the wait. Serve: the freshest of the nodes that reported serves. Ask: the
-                      token waits until a missing node is back, or a person decides. A ring with
+                      token waits until a missing node is back, or you decide. A ring with
                       `consistency.durability: Disk` always asks.
                     enum:
                     - Serve
@@ -2672,9 +2676,7 @@ spec:
                     type: integer
                 type: object
               refresh:
-                description: |-
-                  The latest backup of another ring, restored into this one on a schedule.
-                  Absent: never.
+                description: 'Restores another ring''s latest backup into this one on a schedule. Absent: never.'
                 properties:
                   cron:
                     description: |-
@@ -2695,8 +2697,8 @@ spec:
                     type: integer
                   removeExpiry:
                     description: |-
-                      true restores every key without its expiry, also the keys that have
-                      expired since the backup. Fields of hashes keep their expiry.
+                      true restores every key without its TTL, including keys that have expired since the backup.
+                      Hash fields keep their TTL.
                     type: boolean
                   sourceCluster:
                     description: The ring that takes the backups. It must be a different ring.
@@ -2724,16 +2726,14 @@ spec:
                   startingDeadlineSeconds:
                     description: |-
                       How many seconds late a missed refresh may still begin. Refreshes are missed while the
-                      operator is away, another restore runs, or the refresh is suspended. Only one is done,
+                      operator is down, another restore runs, or the refresh is suspended. Only one is done,
                       however many were missed. Absent: no deadline.
                     format: int64
                     maximum: 31536000.0
                     minimum: 10.0
                     type: integer
                   store:
-                    description: |-
-                      The store with the backups, a name in this cluster's spec.backup.stores. Absent: the first
-                      store.
+                    description: 'The backup store, a name in spec.backup.stores. Absent: the first one.'
                     maxLength: 63
                     minLength: 1
                     type: string
@@ -2776,8 +2776,8 @@ spec:
                         rule: '!self.matches(r''^(\w+://)?[^/]*:\d+(/|$)'') || [double(self.find(r'':\d+(/|$)'').find(r''\d+''))].all(port, port >= 1.0 && port <= 65535.0)'
                     linkSecret:
                       description: |-
-                        A copy, in this namespace, of the Secret `<cluster>-link` that the datacenter's ring publishes.
-                        Once the ring has a home, the link replaces `seeds` and `describe`.
+                        A copy, in this namespace, of the Secret `<cluster>-link` that the other ring publishes.
+                        Once this ring has a home, the Secret replaces `seeds` and `describe`.
                       maxLength: 253
                       minLength: 1
                       type: string
@@ -2835,10 +2835,12 @@ spec:
                       the keys of a transaction, a script or a command such as RENAME need a common hash tag.
                     type: boolean
                   maxBytesPerSecond:
-                    description: 'The limit for the copy of a range, such as 50Mi. Absent: no limit.'
+                    description: 'The bandwidth for moving keys, such as 50Mi. Absent: no limit.'
                     x-kubernetes-int-or-string: true
                   paused:
-                    description: '`true` stops the change, and gives up the copy of the current range. Finished moves stay.'
+                    description: |-
+                      `true` pauses the rescale, and discards the unfinished copy of a key range. Ranges that have
+                      moved stay with their new nodes.
                     type: boolean
                 type: object
                 x-kubernetes-validations:
@@ -2915,7 +2917,7 @@ spec:
                 x-kubernetes-validations:
                 - message: 'service.loadBalancerClass and service.loadBalancerSourceRanges need a load balancer: set service.type to LoadBalancer, or leave them out'
                   rule: '!has(self.loadBalancerClass) && (!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0) || has(self.type) && self.type == ''LoadBalancer'''
-                - message: 'service.externalTrafficPolicy is about clients outside of Kubernetes: set service.type to LoadBalancer or NodePort, or leave it out'
+                - message: 'service.externalTrafficPolicy applies to clients outside of Kubernetes: set service.type to LoadBalancer or NodePort, or leave it out'
                   rule: '!has(self.externalTrafficPolicy) || has(self.type) && self.type != ''ClusterIP'''
                 - message: 'service.loadBalancerClass cannot be changed while the load balancer exists: set service.type to ClusterIP first, then to LoadBalancer with the new class'
                   rule: '!has(self.type) || self.type != ''LoadBalancer'' || !has(oldSelf.type) || oldSelf.type != ''LoadBalancer'' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)'
@@ -2928,10 +2930,10 @@ spec:
                 properties:
                   backlogSize:
                     description: |-
-                      How much of its latest writes each node keeps, so that a replica that was away needs no copy. By default
-                      this is a twentieth of `size`, and at most 1Gi. The backlog shrinks when the volume fills up. A ring
-                      without persistence keeps it in its engines' memory, by default and at least 64Mi. A ring of one rack has
-                      a log only if this field is set.
+                      How many bytes of recent writes each node keeps, so that a replica that was down needs no
+                      full copy. Default: 5% of `size`, at most 1Gi, and less when the volume fills up. Without
+                      persistence the writes are in the engines' memory, and 64Mi is the default and the minimum.
+                      A ring of one rack keeps them only if this field is set.
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: storage.backlogSize must be 0, or a quantity of at least 1Mi, such as 512Mi
@@ -2958,7 +2960,7 @@ spec:
                   retention:
                     default: Retain
                     description: |-
-                      The fate of the volumes when the DynomiteCluster is deleted. `Retain` keeps them, and a
+                      What happens to the volumes when the DynomiteCluster is deleted. `Retain` keeps them, and a
                       cluster of the same name adopts them. `Delete` deletes them with the cluster.
                     enum:
                     - Retain
@@ -2967,8 +2969,8 @@ spec:
                   size:
                     default: 10Gi
                     description: |-
-                      Size of each node's volume. It can grow later, and shrink only until the
-                      ring has served.
+                      Size of each node's volume. It can always grow, but shrink only before the ring first
+                      serves.
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: 'storage.size must be a quantity above zero, such as 10Gi: the units are Mi, Gi and Ti, without a B and without blanks'
@@ -2994,8 +2996,8 @@ spec:
                   image:
                     default: docker.io/valkey/valkey:8
                     description: |-
-                      The image with `redis-server`, `kvrocks` or `memcached`, such as the maker's own. For the other kinds, the
-                      default stands for `apache/kvrocks:2.14.0` or `memcached:1.6`.
+                      The image with `redis-server`, `kvrocks` or `memcached`, such as the official image. For
+                      kvrocks and memcached, the default value means `apache/kvrocks:2.14.0` and `memcached:1.6`.
                     maxLength: 512
                     minLength: 1
                     type: string
@@ -3041,7 +3043,9 @@ spec:
                           - message: name the module JSON, Bloom, TimeSeries or Search
                             rule: self in ["JSON", "Bloom", "TimeSeries", "Search"]
                         path:
-                          description: 'Its file in the store''s image. Absent: where the images redis and valkey/valkey-bundle have it.'
+                          description: |-
+                            Its file in the store's image. Absent: its path in the images redis and
+                            valkey/valkey-bundle.
                           maxLength: 256
                           type: string
                           x-kubernetes-validations:
@@ -3140,19 +3144,19 @@ spec:
                   rule: '!(has(self.resources) && has(self.resources.requests) && has(self.resources.requests.memory)) || !(type(self.resources.requests[''memory'']) == int || isQuantity(self.resources.requests[''memory''])) || [quantity(string(self.resources.requests[''memory'']))].all(q, !(q.isLessThan(quantity(''1Mi'')) && !(q.compareTo(quantity(''0'')) == 0)) || (oldSelf.hasValue() ? has(oldSelf.value().resources) && has(oldSelf.value().resources.requests) && has(oldSelf.value().resources.requests.memory) && self.resources.requests[''memory''] in [oldSelf.value().resources.requests.memory] : q.isGreaterThan(quantity(''0''))))'
                 - fieldPath: .resources.requests.cpu
                   message: requests.cpu needs another unit, such as m
-                  messageExpression: '''requests.cpu is %s processors: did you mean %sm?''.format([self.resources.requests[''cpu''], self.resources.requests[''cpu''] == 0 || self.resources.requests[''cpu''] == ''0'' ? dyn(10) : type(self.resources.requests[''cpu'']) == int ? self.resources.requests[''cpu''] : dyn(self.resources.requests[''cpu''].find(''[0-9.]+''))])'
+                  messageExpression: '''requests.cpu is %s CPUs: did you mean %sm?''.format([self.resources.requests[''cpu''], self.resources.requests[''cpu''] == 0 || self.resources.requests[''cpu''] == ''0'' ? dyn(10) : type(self.resources.requests[''cpu'']) == int ? self.resources.requests[''cpu''] : dyn(self.resources.requests[''cpu''].find(''[0-9.]+''))])'
                   optionalOldSelf: true
                   rule: '!(has(self.resources) && has(self.resources.requests) && has(self.resources.requests.cpu)) || !(type(self.resources.requests[''cpu'']) == int || isQuantity(self.resources.requests[''cpu''])) || [quantity(string(self.resources.requests[''cpu'']))].all(q, !(!q.isLessThan(quantity(''1k''))) || (oldSelf.hasValue() ? has(oldSelf.value().resources) && has(oldSelf.value().resources.requests) && has(oldSelf.value().resources.requests.cpu) && self.resources.requests[''cpu''] in [oldSelf.value().resources.requests.cpu] : false))'
                 - fieldPath: .resources.limits.cpu
                   message: limits.cpu needs another unit, such as m
-                  messageExpression: '''limits.cpu is %s processors: did you mean %sm?''.format([self.resources.limits[''cpu''], self.resources.limits[''cpu''] == 0 || self.resources.limits[''cpu''] == ''0'' ? dyn(10) : type(self.resources.limits[''cpu'']) == int ? self.resources.limits[''cpu''] : dyn(self.resources.limits[''cpu''].find(''[0-9.]+''))])'
+                  messageExpression: '''limits.cpu is %s CPUs: did you mean %sm?''.format([self.resources.limits[''cpu''], self.resources.limits[''cpu''] == 0 || self.resources.limits[''cpu''] == ''0'' ? dyn(10) : type(self.resources.limits[''cpu'']) == int ? self.resources.limits[''cpu''] : dyn(self.resources.limits[''cpu''].find(''[0-9.]+''))])'
                   optionalOldSelf: true
                   rule: '!(has(self.resources) && has(self.resources.limits) && has(self.resources.limits.cpu)) || !(type(self.resources.limits[''cpu'']) == int || isQuantity(self.resources.limits[''cpu''])) || [quantity(string(self.resources.limits[''cpu'']))].all(q, !(!q.isLessThan(quantity(''1k''))) || (oldSelf.hasValue() ? has(oldSelf.value().resources) && has(oldSelf.value().resources.limits) && has(oldSelf.value().resources.limits.cpu) && self.resources.limits[''cpu''] in [oldSelf.value().resources.limits.cpu] : has(self.resources.requests) && has(self.resources.requests.cpu)))'
                 - message: 'store.settings holds a key that the operator sets itself, leave it out: aclfile (only the engine and the sidecar can reach the store''s socket)'
                   rule: '![''aclfile'', ''ACLFILE''].exists(key, dyn(self).?settings[?key].hasValue())'
-                - message: 'store.settings holds a key that the operator sets itself, leave it out: appenddirname (the sidecar looks after the data directory)'
+                - message: 'store.settings holds a key that the operator sets itself, leave it out: appenddirname (the sidecar manages the data directory)'
                   rule: '![''appenddirname'', ''APPENDDIRNAME''].exists(key, dyn(self).?settings[?key].hasValue())'
-                - message: 'store.settings holds a key that the operator sets itself, leave it out: appendfilename (the sidecar looks after the data directory)'
+                - message: 'store.settings holds a key that the operator sets itself, leave it out: appendfilename (the sidecar manages the data directory)'
                   rule: '![''appendfilename'', ''APPENDFILENAME''].exists(key, dyn(self).?settings[?key].hasValue())'
                 - message: 'store.settings holds a key that the operator sets itself, leave it out: appendonly (spec.store.persistence decides it)'
                   rule: '![''appendonly'', ''APPENDONLY''].exists(key, dyn(self).?settings[?key].hasValue())'
@@ -3160,11 +3164,11 @@ spec:
                   rule: '![''bind'', ''BIND''].exists(key, dyn(self).?settings[?key].hasValue())'
                 - message: 'store.settings holds a key that the operator sets itself, leave it out: bind-source-addr (the store listens on a Unix socket inside the pod and nowhere else)'
                   rule: '![''bind-source-addr'', ''BIND-SOURCE-ADDR''].exists(key, dyn(self).?settings[?key].hasValue())'
-                - message: 'store.settings holds a key that the operator sets itself, leave it out: daemonize (the launcher looks after the process)'
+                - message: 'store.settings holds a key that the operator sets itself, leave it out: daemonize (the launcher manages the process)'
                   rule: '![''daemonize'', ''DAEMONIZE''].exists(key, dyn(self).?settings[?key].hasValue())'
-                - message: 'store.settings holds a key that the operator sets itself, leave it out: dbfilename (the sidecar looks after the data directory)'
+                - message: 'store.settings holds a key that the operator sets itself, leave it out: dbfilename (the sidecar manages the data directory)'
                   rule: '![''dbfilename'', ''DBFILENAME''].exists(key, dyn(self).?settings[?key].hasValue())'
-                - message: 'store.settings holds a key that the operator sets itself, leave it out: dir (the sidecar looks after the data directory)'
+                - message: 'store.settings holds a key that the operator sets itself, leave it out: dir (the sidecar manages the data directory)'
                   rule: '![''dir'', ''DIR''].exists(key, dyn(self).?settings[?key].hasValue())'
                 - message: 'store.settings holds a key that the operator sets itself, leave it out: enable-debug-command (it lets clients run code in the store or switch its safeguards off)'
                   rule: '![''enable-debug-command'', ''ENABLE-DEBUG-COMMAND''].exists(key, dyn(self).?settings[?key].hasValue())'
@@ -3172,15 +3176,15 @@ spec:
                   rule: '![''enable-module-command'', ''ENABLE-MODULE-COMMAND''].exists(key, dyn(self).?settings[?key].hasValue())'
                 - message: 'store.settings holds a key that the operator sets itself, leave it out: enable-protected-configs (it lets clients run code in the store or switch its safeguards off)'
                   rule: '![''enable-protected-configs'', ''ENABLE-PROTECTED-CONFIGS''].exists(key, dyn(self).?settings[?key].hasValue())'
-                - message: 'store.settings holds a key that the operator sets itself, leave it out: include (every setting stands in the resource)'
+                - message: 'store.settings holds a key that the operator sets itself, leave it out: include (every setting must be in the resource)'
                   rule: '![''include'', ''INCLUDE''].exists(key, dyn(self).?settings[?key].hasValue())'
                 - message: 'store.settings holds a key that the operator sets itself, leave it out: loadmodule (spec.store.modules decides it)'
                   rule: '![''loadmodule'', ''LOADMODULE''].exists(key, dyn(self).?settings[?key].hasValue())'
                 - message: 'store.settings holds a key that the operator sets itself, leave it out: logfile (the log goes to the container''s output)'
                   rule: '![''logfile'', ''LOGFILE''].exists(key, dyn(self).?settings[?key].hasValue())'
-                - message: 'store.settings holds a key that the operator sets itself, leave it out: masterauth (the sidecar leads replication)'
+                - message: 'store.settings holds a key that the operator sets itself, leave it out: masterauth (the sidecar controls replication)'
                   rule: '![''masterauth'', ''MASTERAUTH''].exists(key, dyn(self).?settings[?key].hasValue())'
-                - message: 'store.settings holds a key that the operator sets itself, leave it out: masteruser (the sidecar leads replication)'
+                - message: 'store.settings holds a key that the operator sets itself, leave it out: masteruser (the sidecar controls replication)'
                   rule: '![''masteruser'', ''MASTERUSER''].exists(key, dyn(self).?settings[?key].hasValue())'
                 - message: 'store.settings holds a key that the operator sets itself, leave it out: maxmemory (spec.store.memoryPercent decides it)'
                   rule: '![''maxmemory'', ''MAXMEMORY''].exists(key, dyn(self).?settings[?key].hasValue())'
@@ -3192,39 +3196,39 @@ spec:
                   rule: '![''min-slaves-max-lag'', ''MIN-SLAVES-MAX-LAG''].exists(key, dyn(self).?settings[?key].hasValue())'
                 - message: 'store.settings holds a key that the operator sets itself, leave it out: min-slaves-to-write (a store has a replica only while a peer copies it)'
                   rule: '![''min-slaves-to-write'', ''MIN-SLAVES-TO-WRITE''].exists(key, dyn(self).?settings[?key].hasValue())'
-                - message: 'store.settings holds a key that the operator sets itself, leave it out: pidfile (the launcher looks after the process)'
+                - message: 'store.settings holds a key that the operator sets itself, leave it out: pidfile (the launcher manages the process)'
                   rule: '![''pidfile'', ''PIDFILE''].exists(key, dyn(self).?settings[?key].hasValue())'
                 - message: 'store.settings holds a key that the operator sets itself, leave it out: port (the store listens on a Unix socket inside the pod and nowhere else)'
                   rule: '![''port'', ''PORT''].exists(key, dyn(self).?settings[?key].hasValue())'
-                - message: 'store.settings holds a key that the operator sets itself, leave it out: primaryauth (the sidecar leads replication)'
+                - message: 'store.settings holds a key that the operator sets itself, leave it out: primaryauth (the sidecar controls replication)'
                   rule: '![''primaryauth'', ''PRIMARYAUTH''].exists(key, dyn(self).?settings[?key].hasValue())'
-                - message: 'store.settings holds a key that the operator sets itself, leave it out: primaryuser (the sidecar leads replication)'
+                - message: 'store.settings holds a key that the operator sets itself, leave it out: primaryuser (the sidecar controls replication)'
                   rule: '![''primaryuser'', ''PRIMARYUSER''].exists(key, dyn(self).?settings[?key].hasValue())'
                 - message: 'store.settings holds a key that the operator sets itself, leave it out: protected-mode (the store listens on a Unix socket inside the pod and nowhere else)'
                   rule: '![''protected-mode'', ''PROTECTED-MODE''].exists(key, dyn(self).?settings[?key].hasValue())'
                 - message: 'store.settings holds a key that the operator sets itself, leave it out: rename-command (the sidecar and the engine need the commands)'
                   rule: '![''rename-command'', ''RENAME-COMMAND''].exists(key, dyn(self).?settings[?key].hasValue())'
-                - message: 'store.settings holds a key that the operator sets itself, leave it out: repl-diskless-sync (the sidecar leads replication)'
+                - message: 'store.settings holds a key that the operator sets itself, leave it out: repl-diskless-sync (the sidecar controls replication)'
                   rule: '![''repl-diskless-sync'', ''REPL-DISKLESS-SYNC''].exists(key, dyn(self).?settings[?key].hasValue())'
-                - message: 'store.settings holds a key that the operator sets itself, leave it out: repl-diskless-sync-delay (the sidecar leads replication)'
+                - message: 'store.settings holds a key that the operator sets itself, leave it out: repl-diskless-sync-delay (the sidecar controls replication)'
                   rule: '![''repl-diskless-sync-delay'', ''REPL-DISKLESS-SYNC-DELAY''].exists(key, dyn(self).?settings[?key].hasValue())'
-                - message: 'store.settings holds a key that the operator sets itself, leave it out: repl-diskless-sync-period (the sidecar leads replication)'
+                - message: 'store.settings holds a key that the operator sets itself, leave it out: repl-diskless-sync-period (the sidecar controls replication)'
                   rule: '![''repl-diskless-sync-period'', ''REPL-DISKLESS-SYNC-PERIOD''].exists(key, dyn(self).?settings[?key].hasValue())'
-                - message: 'store.settings holds a key that the operator sets itself, leave it out: replica-announce-ip (the sidecar leads replication)'
+                - message: 'store.settings holds a key that the operator sets itself, leave it out: replica-announce-ip (the sidecar controls replication)'
                   rule: '![''replica-announce-ip'', ''REPLICA-ANNOUNCE-IP''].exists(key, dyn(self).?settings[?key].hasValue())'
-                - message: 'store.settings holds a key that the operator sets itself, leave it out: replica-announce-port (the sidecar leads replication)'
+                - message: 'store.settings holds a key that the operator sets itself, leave it out: replica-announce-port (the sidecar controls replication)'
                   rule: '![''replica-announce-port'', ''REPLICA-ANNOUNCE-PORT''].exists(key, dyn(self).?settings[?key].hasValue())'
-                - message: 'store.settings holds a key that the operator sets itself, leave it out: replica-read-only (the sidecar leads replication)'
+                - message: 'store.settings holds a key that the operator sets itself, leave it out: replica-read-only (the sidecar controls replication)'
                   rule: '![''replica-read-only'', ''REPLICA-READ-ONLY''].exists(key, dyn(self).?settings[?key].hasValue())'
-                - message: 'store.settings holds a key that the operator sets itself, leave it out: replicaof (the sidecar leads replication)'
+                - message: 'store.settings holds a key that the operator sets itself, leave it out: replicaof (the sidecar controls replication)'
                   rule: '![''replicaof'', ''REPLICAOF''].exists(key, dyn(self).?settings[?key].hasValue())'
                 - message: 'store.settings holds a key that the operator sets itself, leave it out: requirepass (only the engine and the sidecar can reach the store''s socket)'
                   rule: '![''requirepass'', ''REQUIREPASS''].exists(key, dyn(self).?settings[?key].hasValue())'
-                - message: 'store.settings holds a key that the operator sets itself, leave it out: slave-read-only (the sidecar leads replication)'
+                - message: 'store.settings holds a key that the operator sets itself, leave it out: slave-read-only (the sidecar controls replication)'
                   rule: '![''slave-read-only'', ''SLAVE-READ-ONLY''].exists(key, dyn(self).?settings[?key].hasValue())'
-                - message: 'store.settings holds a key that the operator sets itself, leave it out: slaveof (the sidecar leads replication)'
+                - message: 'store.settings holds a key that the operator sets itself, leave it out: slaveof (the sidecar controls replication)'
                   rule: '![''slaveof'', ''SLAVEOF''].exists(key, dyn(self).?settings[?key].hasValue())'
-                - message: 'store.settings holds a key that the operator sets itself, leave it out: supervised (the launcher looks after the process)'
+                - message: 'store.settings holds a key that the operator sets itself, leave it out: supervised (the launcher manages the process)'
                   rule: '![''supervised'', ''SUPERVISED''].exists(key, dyn(self).?settings[?key].hasValue())'
                 - message: 'store.settings holds a key that the operator sets itself, leave it out: syslog-enabled (the log goes to the container''s output)'
                   rule: '![''syslog-enabled'', ''SYSLOG-ENABLED''].exists(key, dyn(self).?settings[?key].hasValue())'
@@ -3244,10 +3248,12 @@ spec:
                   rule: '![''tls-port'', ''TLS-PORT''].exists(key, dyn(self).?settings[?key].hasValue())'
                 - message: 'store.settings holds a key that the operator sets itself, leave it out: tls-replication (the store listens on a Unix socket inside the pod and nowhere else)'
                   rule: '![''tls-replication'', ''TLS-REPLICATION''].exists(key, dyn(self).?settings[?key].hasValue())'
-                - message: 'store.settings holds save, which goes with the persistence rdb only: leave it out, or set store.persistence to rdb'
+                - message: 'store.settings holds save, which applies only to the persistence rdb: leave it out, or set store.persistence to rdb'
                   rule: has(self.persistence) && self.persistence == 'rdb' || !['save', 'SAVE'].exists(key, dyn(self).?settings[?key].hasValue())
               tls:
-                description: 'TLS. Absent: clients do not use it, and peers need not. A change restarts nothing.'
+                description: |-
+                  TLS. Absent: clients do not use TLS, and it is optional for peers. A change restarts
+                  nothing.
                 properties:
                   certificateSecret:
                     description: |-
@@ -3260,7 +3266,7 @@ spec:
                     - message: 'give the name of an object in the cluster''s namespace, without the namespace, such as ring-keys: lower-case letters, digits, ''-'' and ''.'''
                       rule: self.matches(r'^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
                   clientCertificates:
-                    description: 'Certificates of clients. Absent: none is asked for.'
+                    description: 'Client certificates (mutual TLS). Absent: not requested.'
                     properties:
                       caSecret:
                         description: The Secret with the CAs of the clients' certificates in the entry `ca.crt`.
@@ -3339,7 +3345,7 @@ spec:
                     type: object
                   netflix:
                     description: |-
-                      The encryption of Netflix's engine, for links to such peers. A change restarts the nodes
+                      The peer encryption of Netflix's engine, for peers that run it. A change restarts the nodes
                       one by one.
                     properties:
                       keySecret:
@@ -3375,8 +3381,8 @@ spec:
                   peers:
                     default: required
                     description: |-
-                      TLS at port 8101. Engines always use it with each peer that can; `required` refuses the
-                      others.
+                      TLS at port 8101. Engines always use TLS with peers that support it; `required` refuses
+                      other peers.
                     enum:
                     - optional
                     - required
@@ -3431,9 +3437,9 @@ spec:
               rule: '!has(self.hibernated) || !self.hibernated || self.storage.medium != ''None'' && (!has(self.store.persistence) || self.store.persistence != ''none'')'
             - message: 'store.persistence cannot be changed in a hibernated ring, because no store would read its files: set hibernated to false, and wait until the ring is ready'
               rule: '!has(oldSelf.hibernated) || !oldSelf.hibernated || (has(self.store.persistence) ? self.store.persistence : ''aof'') == (has(oldSelf.store.persistence) ? oldSelf.store.persistence : ''aof'')'
-            - message: 'backup.preferredRack names no rack of the ring: give one of racks[].name, or leave it out'
+            - message: 'backup.preferredRack is not a rack of the ring: give one of racks[].name, or leave it out'
               rule: '!has(self.backup) || !has(self.backup.preferredRack) || self.racks.exists(r, r.name == self.backup.preferredRack)'
-            - message: 'refresh needs the store that the backups lie in: add it to backup.stores, and name it or leave refresh.store out for the first one'
+            - message: 'refresh needs the store that holds the backups: add it to backup.stores, and name it or leave refresh.store out for the first one'
               rule: '!has(self.refresh) || has(self.backup) && (!has(self.refresh.store) || self.backup.stores.exists(p, p.name == self.refresh.store))'
             - message: 'refresh discards this ring''s writes, and backup.schedules keeps them: a ring has one or the other, so that no important data is discarded by mistake'
               rule: '!has(self.refresh) || !has(self.backup) || size(self.backup.schedules) == 0'
@@ -3475,7 +3481,7 @@ spec:
               rule: self.store.kind != 'kvrocks' || !(size(self.remoteDatacenters) > 0 && !has(self.home))
             - message: 'tls.netflix: a store of kind kvrocks lacks the ability "Netflix''s engine", because that engine has no order of writes: remove this field'
               rule: self.store.kind != 'kvrocks' || !(has(self.tls) && has(self.tls.netflix))
-            - message: 'nodesPerRack: a store of kind kvrocks lacks the ability "moving keys between tokens", because Kvrocks cannot dump every type of key: keep the number and give the nodes more room, or create a second ring'
+            - message: 'nodesPerRack: a store of kind kvrocks lacks the ability "moving keys between tokens", because Kvrocks cannot dump every type of key: keep the number and give the nodes more memory or disk, or create a second ring'
               rule: self.store.kind != 'kvrocks' || !(self.nodesPerRack != oldSelf.nodesPerRack)
             - message: 'store.resources.limits.memory is too low for kvrocks: give at least 128Mi'
               rule: self.store.kind != 'kvrocks' || !has(self.store.resources) || !has(self.store.resources.limits) || !('memory' in self.store.resources.limits) || string(self.store.resources.limits['memory']) == '0' || !isQuantity(string(self.store.resources.limits['memory'])) || !quantity(string(self.store.resources.limits['memory'])).isLessThan(quantity('128Mi'))
@@ -3515,7 +3521,7 @@ spec:
               rule: self.store.kind != 'memcached' || !(has(self.gateway))
             - message: 'tls.netflix: a store of kind memcached lacks the ability "Netflix''s engine", because that engine crashes on memcached''s `get`: remove this field'
               rule: self.store.kind != 'memcached' || !(has(self.tls) && has(self.tls.netflix))
-            - message: 'nodesPerRack: a store of kind memcached lacks the ability "moving keys between tokens", because moves need one order of writes: keep the number and give the nodes more room, or create a second ring'
+            - message: 'nodesPerRack: a store of kind memcached lacks the ability "moving keys between tokens", because moves need one order of writes: keep the number and give the nodes more memory or disk, or create a second ring'
               rule: self.store.kind != 'memcached' || !(self.nodesPerRack != oldSelf.nodesPerRack)
             - message: 'consistency.durability: Disk needs quorum writes, because DC_ONE answers before a majority has a write: set consistency.write to DC_QUORUM'
               rule: '!(has(self.consistency.durability) && self.consistency.durability == ''Disk'' && self.consistency.write == ''DC_ONE'')'
@@ -3537,13 +3543,13 @@ spec:
               rule: '!(has(self.backup) && has(self.backup.log) && (has(self.consistency.order) && self.consistency.order == ''Classical''))'
             - message: 'backup.log: needs a home, because datacenters without a home share no log: link the datacenters, and name their home'
               rule: '!(has(self.backup) && has(self.backup.log) && (size(self.remoteDatacenters) > 0 && !has(self.home)))'
-            - message: 'backup.log: names no store: add that store to backup.stores, or leave backup.log.store out for the first store'
+            - message: 'backup.log: refers to an unknown store: add that store to backup.stores, or leave backup.log.store out for the first store'
               rule: '!(has(self.backup) && has(self.backup.log) && (has(self.backup.log.store) && !self.backup.stores.exists(s, s.name == self.backup.log.store)))'
           status:
             description: The observed state of the cluster, and the operator's next steps.
             properties:
               access:
-                description: The ring's demands on clients and peers. Absent for a ring that is open to all.
+                description: What the ring requires of clients and peers. Absent without password and TLS.
                 properties:
                   certificateExpires:
                     description: When the certificate that clients see expires.
@@ -3557,7 +3563,7 @@ spec:
                     - required
                     type: string
                   overlapUntil:
-                    description: 'When the last overlap ends: until then, the ring also accepts what applications had before.'
+                    description: Until when the ring still accepts applications' previous credentials.
                     format: date-time
                     type: string
                   passwordRequired:
@@ -3575,7 +3581,7 @@ spec:
                 - peerTls
                 type: object
               backup:
-                description: The cluster's backups, if its spec has stores for them.
+                description: The cluster's backups, if it has backup stores.
                 properties:
                   lastCompleted:
                     description: The DynomiteBackup that was completed last.
@@ -3634,7 +3640,7 @@ spec:
                           format: date-time
                           type: string
                         open:
-                          description: Whether it still grows. Then until is renewed about once a minute.
+                          description: Whether the period still grows. If so, until is updated about once a minute.
                           type: boolean
                         until:
                           description: Its last whole second.
@@ -3704,17 +3710,17 @@ spec:
                     description: The home's name; empty if this ring has no link to the home.
                     type: string
                   epoch:
-                    description: The highest epoch that the engines have reported; 0 before the first.
+                    description: The home's highest epoch (version number) that engines report; 0 at first.
                     format: int64
                     maximum: 65535.0
                     minimum: 0.0
                     type: integer
                   lacksData:
-                    description: Whether this ring has yet to copy the home, or was promoted by force before that copy.
+                    description: Whether this ring has yet to copy the home's data, or was promoted by force without it.
                     type: boolean
                   lastWriteAt:
                     description: |-
-                      While the home is unreachable: when it executed the last write that has arrived here. A forced
+                      While the home is unreachable, the time of its last write that has arrived here. A forced
                       promotion loses all later writes.
                     format: date-time
                     type: string
@@ -3722,16 +3728,18 @@ spec:
                     description: Present while local writes are enabled or pending.
                     properties:
                       changedAt:
-                        description: When these figures last changed.
+                        description: When these values last changed.
                         format: date-time
                         type: string
                       journalBytes:
-                        description: The size of each token's journal; absent once local writes are switched off.
+                        description: |-
+                          The size limit of each token's queue of writes for the home; absent once local writes are
+                          switched off.
                         format: int64
                         minimum: 0.0
                         type: integer
                       journalPercent:
-                        description: How much of the fullest journal the pending writes take.
+                        description: How full the fullest of those queues is.
                         format: int64
                         minimum: 0.0
                         type: integer
@@ -3741,7 +3749,9 @@ spec:
                         minimum: 0.0
                         type: integer
                       overwritten:
-                        description: The writes that lost against another datacenter or that the home rejected, since the engines started.
+                        description: |-
+                          Writes that lost a conflict with another datacenter or that the home rejected, since the
+                          engines started.
                         format: int64
                         minimum: 0.0
                         type: integer
@@ -3751,7 +3761,7 @@ spec:
                         minimum: 0.0
                         type: integer
                       refused:
-                        description: The writes that a full journal has refused, since the engines started.
+                        description: The writes refused because a queue was full, since the engines started.
                         format: int64
                         minimum: 0.0
                         type: integer
@@ -3769,29 +3779,31 @@ spec:
                     - waitingKeys
                     type: object
                   promotionRisk:
-                    description: Why this following ring should not become the home now.
+                    description: Why this ring should not become the home now.
                     type: string
                   remotes:
                     description: |-
-                      The other datacenters. A lag below 5 s shows as 0, and other figures change every 10 s at most.
-                      The operator's metrics are exact.
+                      The other datacenters. A lag below 5 s shows as 0, and other values change every 10 s at
+                      most. The operator's metrics are exact.
                     items:
                       description: |-
-                        How far this ring and another datacenter are apart. The figures are absent if neither is the home, and
-                        while their logs cannot be compared, as before a copy.
+                        The replication lag between this ring and another datacenter. The values are absent if neither
+                        is the home, or while their logs cannot be compared, as before the first copy.
                       properties:
                         backlogPercent:
-                          description: 'At the home: how much of the fullest backlog these writes take. Above 100, the other side must copy.'
+                          description: |-
+                            At the home: how much of the replication backlog the missing writes fill, for the worst
+                            token. Above 100, a full copy is needed.
                           format: int64
                           minimum: 0.0
                           type: integer
                         lagSeconds:
-                          description: The age of the oldest write that the following side may lack.
+                          description: The age of the oldest write that the follower datacenter may be missing.
                           format: int64
                           minimum: 0.0
                           type: integer
                         lagWrites:
-                          description: The writes that the following side is known to lack.
+                          description: How many writes the follower datacenter is known to be missing.
                           format: int64
                           minimum: 0.0
                           type: integer
@@ -3799,12 +3811,14 @@ spec:
                           description: The other datacenter.
                           type: string
                         overflowSeconds:
-                          description: 'At the home, while the other side is away: the time until the first backlog overflows.'
+                          description: |-
+                            At the home, while the other datacenter is unreachable: the time until a full copy is
+                            needed.
                           format: int64
                           minimum: 0.0
                           type: integer
                         reachable:
-                          description: Whether every token hears a replica there.
+                          description: Whether every token can reach a replica there.
                           type: boolean
                       required:
                       - name
@@ -3819,21 +3833,21 @@ spec:
                     format: date-time
                     type: string
                   role:
-                    description: 'This ring''s part: Home, Following, TakingOver or HandingOver.'
+                    description: 'This ring''s role: Home, Following, TakingOver or HandingOver.'
                     type: string
                   tokensAtHome:
                     default: 0
-                    description: The tokens whose writes this ring orders. A switchover moves each token on its own.
+                    description: How many tokens have their home in this ring. A switchover moves each token separately.
                     format: int64
                     minimum: 0.0
                     type: integer
                   undelivered:
-                    description: The same writes, by promotion and token.
+                    description: undeliveredWrites, by promotion and token.
                     items:
-                      description: The writes of one token that one forced promotion has left behind.
+                      description: The writes of one token that the new home was missing at one forced promotion.
                       properties:
                         epoch:
-                          description: The epoch that the promotion began.
+                          description: The home's epoch (version number) from that promotion.
                           format: int64
                           maximum: 65535.0
                           minimum: 0.0
@@ -3845,7 +3859,7 @@ spec:
                           minimum: 0.0
                           type: integer
                         writes:
-                          description: The highest count among its replicas.
+                          description: The number of writes, on the replica with the most.
                           format: int64
                           minimum: 0.0
                           type: integer
@@ -3858,7 +3872,7 @@ spec:
                     x-kubernetes-list-type: atomic
                   undeliveredWrites:
                     default: 0
-                    description: The writes that this ring had, and that a datacenter lacked when it was promoted by force.
+                    description: How many of this ring's writes a new home was missing at its forced promotion.
                     format: int64
                     minimum: 0.0
                     type: integer
@@ -3873,7 +3887,7 @@ spec:
                   last:
                     description: The last losses, oldest first.
                     items:
-                      description: One loss.
+                      description: One incident of lost writes.
                       properties:
                         at:
                           description: When it last happened.
@@ -3910,7 +3924,7 @@ spec:
                       type: object
                     type: array
                   writes:
-                    description: The sum of the known numbers. It never falls.
+                    description: The total of lost writes, where known. It never decreases.
                     format: int64
                     minimum: 0.0
                     type: integer
@@ -3924,9 +3938,9 @@ spec:
                   description: The writes of this ring that another datacenter has missed, or may have missed.
                   properties:
                     counted:
-                      description: The engines' own counts that `writes` already includes.
+                      description: The engines' counters that `writes` already includes.
                       items:
-                        description: The last count of a node's engine, which starts at 0 with each restart.
+                        description: One engine's counter of missed writes, which a restart resets.
                         properties:
                           incarnation:
                             description: The id of the engine's run.
@@ -3950,7 +3964,7 @@ spec:
                       description: The datacenter's name.
                       type: string
                     writes:
-                      description: The number of writes. It never falls.
+                      description: The number of writes. It never decreases.
                       format: int64
                       minimum: 0.0
                       type: integer
@@ -3967,12 +3981,12 @@ spec:
                 description: Ready nodes out of all nodes, such as `5/6`.
                 type: string
               nodesPerRack:
-                description: The nodes of each rack. During a change of size, it includes the nodes that own no keys.
+                description: The number of nodes per rack. During a rescale, it includes the nodes that own no keys.
                 format: int64
                 minimum: 0.0
                 type: integer
               observedGeneration:
-                description: The `metadata.generation` this status was made from.
+                description: The `metadata.generation` that this status describes.
                 format: int64
                 type: integer
               operatorVersion:
@@ -3998,13 +4012,13 @@ spec:
                   description: One thing the operator does next or waits for.
                   properties:
                     message:
-                      description: The action or the wait in full.
+                      description: What the operator does or waits for, in full.
                       type: string
                     reason:
-                      description: The action or the wait in one `CamelCase` word.
+                      description: What the operator does or waits for, in one `CamelCase` word.
                       type: string
                     step:
-                      description: The planner's step that this entry belongs to.
+                      description: The step of the reconcile that this entry belongs to.
                       type: string
                   required:
                   - message
@@ -4034,7 +4048,7 @@ spec:
                     nodes:
                       description: Its nodes.
                       items:
-                        description: 'One node: the facts that Dynomite-manager kept in its external store, and the node''s state.'
+                        description: The identity and the state of one node.
                         properties:
                           addresses:
                             description: The pod's addresses.
@@ -4110,7 +4124,7 @@ spec:
                             description: Whether the node is among the endpoints of the Services.
                             type: boolean
                           remedies:
-                            description: The last few remedies that the node has tried on its own.
+                            description: The node's last few attempts to fix a problem by itself.
                             items:
                               description: An action that a node took against a problem.
                               properties:
@@ -4136,7 +4150,7 @@ spec:
                             format: date-time
                             type: string
                           token:
-                            description: The token that it keeps for life. After a change of size, status.ranges says which keys it owns.
+                            description: Its token, which never changes. After a rescale, status.ranges says which keys it owns.
                             format: int64
                             maximum: 4294967295.0
                             minimum: 0.0
@@ -4209,9 +4223,11 @@ spec:
                 description: Racks in which every node is ready, out of all racks, such as `2/3`.
                 type: string
               ranges:
-                description: 'The owners of the keys, once the ring has changed its size. Absent: each range ends at its token.'
+                description: |-
+                  The key ranges and their owners, once the ring has been rescaled. Absent: each range ends at
+                  its token.
                 items:
-                  description: The keys whose hashes lie after the end of the previous range, up to this end.
+                  description: A range of key hashes. It starts after the end of the previous range.
                   properties:
                     end:
                       description: The last hash of the range. Backups and token-aware clients see it as the nodes' token.
@@ -4232,7 +4248,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               refresh:
-                description: The cluster's refresh, if its spec has one.
+                description: The state of spec.refresh, if it is set.
                 properties:
                   last:
                     description: |-
@@ -4312,7 +4328,7 @@ spec:
                 - name
                 x-kubernetes-list-type: map
               rescale:
-                description: The change of nodesPerRack, until it has ended.
+                description: The rescale in progress, if any.
                 properties:
                   bytesPerSecond:
                     description: The speed of the current copy.
@@ -4325,13 +4341,13 @@ spec:
                     minimum: 0.0
                     type: integer
                   lastFailure:
-                    description: Why the last attempt to move a range has failed. A completed move clears it.
+                    description: Why the last attempt to move a key range failed. A success clears it.
                     type: string
                   message:
-                    description: The same in full.
+                    description: The reason in full.
                     type: string
                   movesLeft:
-                    description: The ranges that have yet to move, including the current range.
+                    description: The key ranges that have yet to move, including the current one.
                     format: int64
                     minimum: 0.0
                     type: integer
@@ -4351,12 +4367,12 @@ spec:
                         minimum: 0.0
                         type: integer
                       source:
-                        description: The ordinal of the pods that give the range.
+                        description: The ordinal of the pods that the range leaves.
                         format: int64
                         minimum: 0.0
                         type: integer
                       target:
-                        description: The ordinal of the pods that take it.
+                        description: The ordinal of the pods that receive it.
                         format: int64
                         minimum: 0.0
                         type: integer
@@ -4372,7 +4388,7 @@ spec:
                     minimum: 0.0
                     type: integer
                   reason:
-                    description: What the change does or waits for, in one `CamelCase` word.
+                    description: What the rescale does or waits for, in one `CamelCase` word.
                     type: string
                   secondsLeft:
                     description: An estimate of the time that the remaining copies take at that speed.
@@ -4385,7 +4401,7 @@ spec:
                     minimum: 0.0
                     type: integer
                   updatedAt:
-                    description: When the figures last changed. During a copy they change every 5 s at most.
+                    description: When the values last changed. During a copy they change every 5 s at most.
                     format: date-time
                     type: string
                 required:
@@ -4426,14 +4442,14 @@ spec:
                       format: int32
                       type: integer
                     leader:
-                      description: The node that leads the token in one order.
+                      description: The token's leader, if the ring has leaders.
                       type: string
                     leaderSince:
                       description: When the operator saw that node take over.
                       format: date-time
                       type: string
                     ready:
-                      description: How many of its replicas serve. For a quorum in one order, only the voters count.
+                      description: How many of its replicas serve. In a quorum with a leader, only voters count.
                       format: int64
                       minimum: 0.0
                       type: integer
@@ -4449,13 +4465,13 @@ spec:
                       minimum: 0.0
                       type: integer
                     voters:
-                      description: The nodes that count for a majority in one order now.
+                      description: The nodes that currently count for a majority, if the ring has leaders.
                       items:
                         type: string
                       type: array
                       x-kubernetes-list-type: atomic
                     waitEndsAt:
-                      description: When a token that waits for missing replicas goes on without them.
+                      description: When the token stops waiting for missing replicas and serves without them.
                       format: date-time
                       type: string
                   required:
@@ -4470,8 +4486,8 @@ spec:
                 x-kubernetes-list-type: map
               volumeSize:
                 description: |-
-                  The last `spec.storage.size` that a volume has reached. The spec cannot go below it. A
-                  larger size can be withdrawn as long as no volume has reached it.
+                  The last `spec.storage.size` that a volume has reached. The spec may be lowered to this
+                  size, but not below it.
                 x-kubernetes-int-or-string: true
             type: object
         required:
@@ -4483,7 +4499,7 @@ spec:
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
         - message: 'metadata.name and a rack''s name together make a StatefulSet''s name ''<cluster>-<rack>'', which may have at most 52 characters: shorten one of them'
           rule: self.spec.racks.all(r, size(self.metadata.name) + 1 + size(r.name) <= 52)
-        - message: 'home cannot be removed once it is in force, because each datacenter would take writes of its own: to run this ring alone, make it the home and remove remoteDatacenters'
+        - message: 'home cannot be removed once it is in force, because each datacenter would accept writes of its own: to run this ring alone, make it the home and remove remoteDatacenters'
           rule: has(self.spec.home) || !has(oldSelf.spec.home) || !has(self.status) || !has(self.status.home)
         - message: 'refresh.sourceCluster is this cluster itself: each refresh would lose all writes since its last backup; name the ring that should supply the data'
           rule: '!has(self.spec.refresh) || has(self.spec.refresh.sourceCluster.namespace) || self.spec.refresh.sourceCluster.name != self.metadata.name'

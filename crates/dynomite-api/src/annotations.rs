@@ -20,7 +20,7 @@ pub const LABEL_DATACENTER: &str = "dynomite.io/datacenter";
 pub const APP_NAME: &str = "dynomite";
 /// The value of [`LABEL_NAME`] on the temporary pods that verify backups and replay archived
 /// writes. Such a pod is not a node of the ring. It has another name than [`APP_NAME`], so that the
-/// ring's Services and PodDisruptionBudgets do not select it.
+/// ring's Services and `PodDisruptionBudgets` do not select it.
 pub const APP_SCRATCH: &str = "dynomite-scratch";
 /// The value of [`LABEL_COMPONENT`] on pods.
 pub const COMPONENT_NODE: &str = "node";

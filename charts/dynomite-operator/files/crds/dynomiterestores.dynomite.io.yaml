@@ -84,7 +84,7 @@ spec:
                     type: string
                   file:
                     description: |-
-                      A file that any Redis or Valkey has saved (dump.rdb), by its whole key in the bucket. The
+                      A file that any Redis or Valkey has saved (dump.rdb), by its full key in the bucket. The
                       store's prefix is not added.
                     maxLength: 1024
                     minLength: 1
@@ -103,8 +103,8 @@ spec:
                     x-kubernetes-list-type: set
                   id:
                     description: |-
-                      A backup in the store, by the name of its directory or the name it was given. Its
-                      DynomiteBackup need not exist any more.
+                      A stored backup, by the name of its directory or the name it was given. It needs no
+                      DynomiteBackup.
                     maxLength: 300
                     minLength: 1
                     type: string
@@ -112,10 +112,10 @@ spec:
                     - message: id is a backup's name, or the last part of its directory without slashes, such as 20261120T000000Z-00c0ffee00c0ffee-nightly
                       rule: self.matches(r'^[-\w.]+$')
                   latest:
-                    description: true restores the newest good backup in the store that has keys.
+                    description: true restores the newest good backup that is not empty.
                     type: boolean
                   manager:
-                    description: RDB files of Dynomite-manager.
+                    description: RDB files that Netflix's Dynomite-manager saved.
                     properties:
                       base:
                         default: backup
@@ -158,8 +158,8 @@ spec:
                     type: object
                   time:
                     description: |-
-                      The data of this moment, from the archive of spec.backup.log, as in 2026-11-20T17:03:12.345Z.
-                      latest is the last moment that the archive has.
+                      Point-in-time restore from the archive of spec.backup.log. Give a time, as in
+                      2026-11-20T17:03:12.345Z, or latest for the last archived moment.
                     maxLength: 64
                     minLength: 1
                     type: string
@@ -172,8 +172,8 @@ spec:
               nodes:
                 default: []
                 description: |-
-                  Restore only these nodes, by pod name. A node stands for its token: the nodes of that token
-                  in the other racks are restored too, because replicas hold the same data. Empty: all nodes.
+                  Restore only the tokens of these pods. All replicas of those tokens are restored. Empty: all
+                  nodes.
                 items:
                   maxLength: 253
                   minLength: 1
@@ -182,8 +182,8 @@ spec:
                 type: array
               removeExpiry:
                 description: |-
-                  true restores every key without its expiry, also the keys that have
-                  expired since the backup. Fields of hashes keep their expiry.
+                  true restores every key without its TTL, including keys that have expired since the backup.
+                  Hash fields keep their TTL.
                 type: boolean
               sourceCluster:
                 description: 'The cluster that took the backup. Absent: the cluster that gets the data.'
@@ -210,8 +210,8 @@ spec:
                 type: object
               store:
                 description: |-
-                  The store with the data, a name in the cluster's spec.backup.stores. Absent: the store of
-                  the named DynomiteBackup, with from.time that of spec.backup.log, otherwise the first store.
+                  The backup store, a name in spec.backup.stores. Absent: that of the named DynomiteBackup;
+                  for from.time, that of spec.backup.log; otherwise the first one.
                 maxLength: 63
                 minLength: 1
                 type: string
@@ -271,8 +271,8 @@ spec:
                 type: string
               conditions:
                 description: |-
-                  Completed, Failed and Finished, in the form that kubectl wait understands.
-                  In the end Finished is True, with either Completed or Failed.
+                  Completed, Failed and Finished, for kubectl wait. In the end Finished is True, with either
+                  Completed or Failed.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -316,9 +316,11 @@ spec:
                 minimum: 0.0
                 type: integer
               files:
-                description: The restored files, if they have no manifest.
+                description: The restored files, if they are plain RDB files.
                 items:
-                  description: A file without a manifest.
+                  description: |-
+                    Describes one plain RDB file that is restored. Unlike a ring's backup, such a file has no
+                    manifest.
                   properties:
                     bytes:
                       description: The file's size in bytes.
@@ -326,10 +328,10 @@ spec:
                       minimum: 0.0
                       type: integer
                     key:
-                      description: The file's whole key.
+                      description: The file's full key in the bucket.
                       type: string
                     memoryBytes:
-                      description: Bytes of memory that the store used, according to the file.
+                      description: Bytes of memory that Redis used, according to the file.
                       format: int64
                       minimum: 0.0
                       type: integer
@@ -337,7 +339,7 @@ spec:
                       description: The file's format, such as REDIS0009.
                       type: string
                     savedAt:
-                      description: When the store began to save the file, according to the file.
+                      description: When Redis began to save the file, according to the file.
                       format: date-time
                       type: string
                     token:
@@ -366,17 +368,19 @@ spec:
                 type: integer
               loadedAt:
                 description: |-
-                  Since when all tokens have been loaded while the commit still waits, because other nodes of
-                  the ring do not answer or are not yet held.
+                  When all tokens were loaded, if the restore still waits for other nodes to answer or to stop
+                  serving.
                 format: date-time
                 type: string
               message:
                 description: The reason in full, and what you can do.
                 type: string
               nodes:
-                description: The nodes' proofs from before the load. They distinguish old data from new data.
+                description: |-
+                  When each node got its proof before the restore. By these times, the operator tells a node's
+                  old data from restored data.
                 items:
-                  description: A node's data before a restore.
+                  description: Identifies the data that a node had before the restore.
                   properties:
                     node:
                       description: The node.
@@ -386,8 +390,8 @@ spec:
                       type: string
                     proofSince:
                       description: |-
-                        The time of the node's proof, exactly as the node reports it. It is text, because times in
-                        resources have only whole seconds, and two proofs must never look alike.
+                        When the node got its proof. It is a string, because Kubernetes timestamps have only whole
+                        seconds, and two proofs must never look alike.
                       type: string
                   required:
                   - node
@@ -400,8 +404,8 @@ spec:
                 x-kubernetes-list-type: map
               olderBackup:
                 description: |-
-                  The newest older backup that is not known to be damaged. It is offered if
-                  the chosen backup turns out to be damaged.
+                  The newest older backup that is not known to be damaged. The operator suggests it if the
+                  chosen backup turns out to be damaged.
                 type: string
               phase:
                 description: The phase of a restore.
@@ -425,13 +429,13 @@ spec:
                 description: The reason for the phase, one CamelCase word.
                 type: string
               restedAt:
-                description: Since when the held ring has waited for the upload of its last writes.
+                description: Since when the stopped ring has waited for its last writes to be archived.
                 format: date-time
                 type: string
               skippedBackups:
                 description: |-
-                  Newer backups that were skipped because they are damaged or incomplete, the
-                  newest ten.
+                  Newer backups that were skipped because they are damaged or incomplete. Only the newest ten
+                  are listed.
                 items:
                   type: string
                 type: array
@@ -440,12 +444,12 @@ spec:
                 format: date-time
                 type: string
               store:
-                description: The store, a name in the cluster's spec.backup.stores.
+                description: The backup store, a name in spec.backup.stores.
                 type: string
               tokens:
                 description: The progress of each token.
                 items:
-                  description: One token of a restore.
+                  description: The restore's progress with one token.
                   properties:
                     attempt:
                       description: The attempt to load, counted from 0.
@@ -479,13 +483,13 @@ spec:
                       type: integer
                     lastCopy:
                       description: |-
-                        Whether its node has the last copy of the old data, without a proof. The
-                        node saves that copy before it loads.
+                        Whether the token's node has the last copy of the old data, which is not proven complete.
+                        The node saves that copy before it loads.
                       type: boolean
                     load:
                       description: |-
-                        The load order as the nodes get it: JSON, for the operator. It is written once, so that an
-                        unreachable store cannot keep the ring held.
+                        Internal: what the nodes must load, in JSON. It is saved here, so that an unreachable backup
+                        store cannot keep the ring out of service.
                       type: string
                     message:
                       description: Why the token waits or failed, in full.
@@ -530,12 +534,10 @@ spec:
                 description: Whether the archive may lack the last writes from before this restore.
                 type: boolean
               undoTime:
-                description: 'With spec.backup.log: the value of from.time that brings back the data from before this restore.'
+                description: With spec.backup.log, the value of from.time that undoes this restore.
                 type: string
               waitingSince:
-                description: |-
-                  Since when the restore has made no progress. The time limit of its phase counts from this
-                  time.
+                description: Since when the restore has made no progress. The timeout of its phase counts from this time.
                 format: date-time
                 type: string
             type: object
