@@ -181,7 +181,7 @@ mod tests {
             }
         }
         assert!(minutes.values().all(|it| *it <= 40), "{minutes:?}");
-        assert!(minutes.values().sum::<u32>() <= 310, "{minutes:?}");
+        assert!(minutes.values().sum::<u32>() <= 325, "{minutes:?}");
         let workflow =
             filesystem::read_text(&workspace::root().join(".github/workflows/long.yaml"));
         let list = format!("shard: {:?}", minutes.keys().collect::<Vec<_>>());

@@ -1,5 +1,5 @@
 //! Tests rings in two datacenters.
 
 mod forwarding;
-mod home;
+pub(crate) mod home;
 mod region;

@@ -9,7 +9,10 @@ use dynomite_e2e::{
 use jiff::Timestamp;
 use serde_json::json;
 
-use super::{COMPLETION_TIMEOUT, PODS, World, manifest, no_write_is_lost};
+use super::{
+    COMPLETION_TIMEOUT, PODS, World, approve, manifest, no_write_is_lost, renewed,
+    runs_earlier_image,
+};
 use crate::durability::wait_durable;
 use crate::snapshots::point_in_time::wait_for_window;
 
@@ -46,7 +49,7 @@ impl World<'_> {
         let (own, namespace) = ("app.kubernetes.io/instance=ring", self.ring.namespace());
         self.cluster
             .kubectl(&["delete", "pod", "-l", own, "-n", namespace, "--now"])?;
-        self.renewed(&pods)?;
+        renewed(&self.ring, &pods)?;
         wait_durable(&self.ring)?;
         no_write_is_lost(load)
     }
@@ -78,7 +81,7 @@ fn both_releases_replay_one_log_and_keep_every_write_on_disk() -> Result<()> {
     Operator::ensure(&cluster)?;
     ring.wait_status(&["UpgradeAwaitsApproval"], COMPLETION_TIMEOUT)?;
     ring.wait_settled(PODS, COMPLETION_TIMEOUT)?;
-    world.approve("DYNOMITE_E2E_OPERATOR_IMAGE")?;
+    approve(ring, "DYNOMITE_E2E_OPERATOR_IMAGE")?;
     wait_durable(ring)?;
     no_write_is_lost(load)?;
     let after_upgrade = world.moment("third")?;
@@ -90,8 +93,8 @@ fn both_releases_replay_one_log_and_keep_every_write_on_disk() -> Result<()> {
     println!("back to the earlier release");
     let load = Load::new_keys(ring, "back", 2)?;
     Operator::earlier(&cluster)?;
-    world.approve("DYNOMITE_E2E_EARLIER_IMAGE")?;
-    world.runs_earlier_image()?;
+    approve(ring, "DYNOMITE_E2E_EARLIER_IMAGE")?;
+    runs_earlier_image(ring)?;
     wait_durable(ring)?;
     no_write_is_lost(load)?;
     let after_return = world.moment("fifth")?;

@@ -5,6 +5,8 @@
 //! resources and reports there.
 
 mod archive;
+mod linked;
+mod modules;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -130,21 +132,9 @@ impl World<'_> {
         let request = format!("dynomite.io/replace={}", pods[pod]);
         self.cluster
             .kubectl(&["annotate", "pod", pod, &request, "-n", namespace])?;
-        self.renewed(&pods)?;
+        renewed(&self.ring, &pods)?;
         ensure!(claim()? != old_claim, "{pod} has kept its volume");
         ensure!(self.held()? == held, "the data has changed");
-        Ok(())
-    }
-
-    fn runs_earlier_image(&self) -> Result<()> {
-        let earlier = variable("DYNOMITE_E2E_EARLIER_IMAGE")?;
-        for pod in self.ring.pods()? {
-            let lists = ["initContainers", "containers"].map(|it| pod["spec"][it].as_array());
-            let containers = lists.into_iter().flatten().flatten();
-            let ours = containers.filter(|it| it["name"] != "store");
-            let images: Vec<_> = ours.map(|it| &it["image"]).collect();
-            ensure!(images == [&json!(earlier); 2], "a pod runs {images:?}");
-        }
         Ok(())
     }
 
@@ -206,21 +196,32 @@ impl World<'_> {
             Ok(holds(read == expected, format!("it reads {read:?}")))
         })
     }
+}
 
-    fn renewed(&self, before: &BTreeMap<String, String>) -> Result<()> {
-        self.ring.wait_replaced(before, ROLL_TIMEOUT)?;
-        self.ring.wait_settled(PODS, COMPLETION_TIMEOUT)
+fn runs_earlier_image(ring: &TestRing<'_>) -> Result<()> {
+    let earlier = variable("DYNOMITE_E2E_EARLIER_IMAGE")?;
+    for pod in ring.pods()? {
+        let lists = ["initContainers", "containers"].map(|it| pod["spec"][it].as_array());
+        let containers = lists.into_iter().flatten().flatten();
+        let ours = containers.filter(|it| it["name"] != "store");
+        let images: Vec<_> = ours.map(|it| &it["image"]).collect();
+        ensure!(images == [&json!(earlier); 2], "a pod runs {images:?}");
     }
+    Ok(())
+}
 
-    /// Approves the pods' upgrade to the image that the environment variable `image` names, and
-    /// waits until all pods run it.
-    fn approve(&self, image: &str) -> Result<()> {
-        let annotations = json!({"dynomite.io/update-images": variable(image)?});
-        let pods = self.ring.pod_uids()?;
-        self.ring
-            .patch(&json!({"metadata": {"annotations": annotations}}))?;
-        self.renewed(&pods)
-    }
+fn renewed(ring: &TestRing<'_>, before: &BTreeMap<String, String>) -> Result<()> {
+    ring.wait_replaced(before, ROLL_TIMEOUT)?;
+    ring.wait_settled(PODS, COMPLETION_TIMEOUT)
+}
+
+/// Approves the pods' upgrade to the image that the environment variable `image` names, and
+/// waits until all pods run it.
+fn approve(ring: &TestRing<'_>, image: &str) -> Result<()> {
+    let annotations = json!({"dynomite.io/update-images": variable(image)?});
+    let pods = ring.pod_uids()?;
+    ring.patch(&json!({"metadata": {"annotations": annotations}}))?;
+    renewed(ring, &pods)
 }
 
 /// Creates a ring with an ACL file of users, if the older release supports users.
@@ -326,14 +327,14 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
     println!("all pods of the earlier release are off at once");
     let pods = world.ring.pod_uids()?;
     namespace.kubectl(&["delete", "pod", "-l", "app.kubernetes.io/instance=ring"])?;
-    world.renewed(&pods)?;
+    renewed(&world.ring, &pods)?;
     ensure!(world.held()? == second, "the volumes have something else");
-    world.runs_earlier_image()?;
+    runs_earlier_image(&world.ring)?;
     world.stores_have_stray(first_place_of_stray()?)?;
 
     println!("the pods are renewed");
     let load = Load::new_keys(&world.ring, "renewed", 2)?;
-    world.approve("DYNOMITE_E2E_OPERATOR_IMAGE")?;
+    approve(&world.ring, "DYNOMITE_E2E_OPERATOR_IMAGE")?;
     wait_ordered(&cluster, &world.ring, ROLL_TIMEOUT)?;
     world.ring.wait_settled(PODS, COMPLETION_TIMEOUT)?;
     no_write_is_lost(load)?;
@@ -357,7 +358,7 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
         again["spec"]["store"]["settings"] = json!({"databases": "18"});
     }
     cluster.apply(&namespace.name, &again.to_string())?;
-    world.renewed(&pods)?;
+    renewed(&world.ring, &pods)?;
     ensure!(world.held()? == first, "the volumes have something else");
 
     go_back(&world)?;
@@ -376,7 +377,7 @@ fn go_back(world: &World<'_>) -> Result<()> {
         .patch(&json!({"spec": {"consistency": {"order": "Classical"}}}))?;
     wait_primaries(&world.ring, PODS, COMPLETION_TIMEOUT)?;
     Operator::earlier(world.cluster)?;
-    world.approve("DYNOMITE_E2E_EARLIER_IMAGE")?;
+    approve(&world.ring, "DYNOMITE_E2E_EARLIER_IMAGE")?;
     no_write_is_lost(load)?;
     ensure!(world.held()?.keys > before.keys, "the writes are gone");
     world.stores_have_stray(StoreDatabase::of_backup(1).0)

@@ -38,7 +38,7 @@ fn expect(region: &Region<'_>, request: &str, wanted: &str) -> Result<()> {
 
 impl Regions<'_> {
     /// Switches local writes on and off under load, with a partition and killed leaders in between.
-    pub(super) fn write_locally(&mut self) -> Result<()> {
+    pub(crate) fn write_locally(&mut self) -> Result<()> {
         let (began, pods) = (Instant::now(), self.far.ring.pod_uids()?);
         let loads = self.share("local-partition")?;
         self.switch_local_writes(true)?;

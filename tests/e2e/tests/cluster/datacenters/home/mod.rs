@@ -18,9 +18,9 @@ const WRITE_STALL_THRESHOLD: Duration = Duration::from_secs(2);
 const LONG_RUN_WRITES: u64 = 1_000_000;
 const UNDELIVERED: u64 = 137;
 
-struct Regions<'a> {
-    near: Region<'a>,
-    far: Region<'a>,
+pub(crate) struct Regions<'a> {
+    pub(crate) near: Region<'a>,
+    pub(crate) far: Region<'a>,
     /// For each key, how many `INCR`s were acknowledged and how many were sent, over the whole test
     /// so far.
     counted: BTreeMap<String, (u64, u64)>,
@@ -38,8 +38,18 @@ fn regions_with_a_home_lose_no_write_and_end_up_equal() -> Result<()> {
 
 /// Runs a test on two linked regions.
 fn with_regions(prefix: &str, size: usize, test: fn(&mut Regions<'_>) -> Result<()>) -> Result<()> {
+    with_regions_of(Operator::ensure, prefix, size, test)
+}
+
+/// Like [`with_regions`], but the rings are created by the operator that `install` installs.
+pub(crate) fn with_regions_of(
+    install: fn(&TestCluster) -> Result<Operator>,
+    prefix: &str,
+    size: usize,
+    test: fn(&mut Regions<'_>) -> Result<()>,
+) -> Result<()> {
     let cluster = TestCluster::from_env()?;
-    let _operator = Operator::ensure(&cluster)?;
+    install(&cluster)?;
     let (near, far) = (
         Namespace::create(&cluster, &format!("{prefix}-near"))?,
         Namespace::create(&cluster, &format!("{prefix}-far"))?,
@@ -54,7 +64,7 @@ fn with_regions(prefix: &str, size: usize, test: fn(&mut Regions<'_>) -> Result<
 }
 
 impl Regions<'_> {
-    fn both(&self) -> [&Region<'_>; 2] {
+    pub(crate) fn both(&self) -> [&Region<'_>; 2] {
         [&self.near, &self.far]
     }
 
@@ -92,7 +102,11 @@ impl Regions<'_> {
     }
 
     /// Injects a fault while a client increments counters in each region, and then checks all data.
-    fn stage(&mut self, name: &str, fault: impl Fn(&Self) -> Result<()>) -> Result<Vec<Counters>> {
+    pub(crate) fn stage(
+        &mut self,
+        name: &str,
+        fault: impl Fn(&Self) -> Result<()>,
+    ) -> Result<Vec<Counters>> {
         let began = Instant::now();
         let loads = [
             self.near.start_counting(name)?,
@@ -189,7 +203,7 @@ impl Regions<'_> {
         Ok(())
     }
 
-    fn partition(&self) -> Result<()> {
+    pub(crate) fn partition(&self) -> Result<()> {
         let _partition = Partition::begin()?;
         self.far
             .ring
@@ -204,7 +218,7 @@ impl Regions<'_> {
         Ok(())
     }
 
-    fn switch_over_and_back(&self) -> Result<()> {
+    pub(crate) fn switch_over_and_back(&self) -> Result<()> {
         for (heir, former) in [(&self.far, &self.near), (&self.near, &self.far)] {
             heir.plugin("promote --timeout 1m")?;
             let home = former.wait_home("the former home to follow", |home| {
@@ -219,7 +233,7 @@ impl Regions<'_> {
     /// Kills the engine of each leader, and the engine in the pod of the same name in the other
     /// region.
     fn kill_leaders(&self) -> Result<()> {
-        for pod in order::wait_primaries(&self.near.ring, tokens(), WAIT_TIMEOUT)? {
+        for pod in order::wait_primaries(&self.near.ring, self.near.size()?, WAIT_TIMEOUT)? {
             for region in self.both() {
                 harm::kill_and_see_others(
                     &region.ring.pod_uids()?[&pod],
