@@ -161,7 +161,8 @@ pub const OLD_STAMP: &[u8] =
 
 /// No store can continue the scan from this cursor.
 ///
-/// Executed: no.
+/// Executed: no. Start the scan again with cursor 0. If the error repeats, a token has no
+/// replica in service: bring one back first.
 pub const OLD_CURSOR: &[u8] =
     b"-ERR Dynomite: The nodes of the ring have changed since this scan began, or the scanned store is down or has restarted: begin again with cursor 0\r\n";
 

@@ -36,8 +36,8 @@ enum Command {
         #[arg(long, value_name = "SECONDS", default_value_t = 0)]
         wait: u32,
     },
-    /// Succeeds if it is safe to stop a node now: all its replicas count for a quorum and have its
-    /// writes.
+    /// Succeeds if it is safe to stop a node now. That is the case when all other replicas have the
+    /// node's writes, and can form a quorum without it.
     MayStop {
         /// The node's directory.
         dir: PathBuf,
@@ -45,11 +45,11 @@ enum Command {
         #[arg(long, value_name = "SECONDS", default_value_t = 0)]
         wait: u32,
     },
-    /// Kills all processes of a rack, as if its zone lost power.
+    /// Kills all processes of a rack or a node, as if its zone lost power.
     Off(Rack),
-    /// Starts a rack again after `off`.
+    /// Starts a rack or a node again after `off`.
     On(Rack),
-    /// Kills the stores of a rack. Their nodes recover automatically.
+    /// Kills the stores of a rack or a node. Their nodes recover automatically.
     KillStore(Rack),
     /// For several machines: writes a directory for each node.
     Write {

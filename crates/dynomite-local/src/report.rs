@@ -13,9 +13,9 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const LARGEST: u64 = 1 << 20;
 
 /// The message that explains why a ready node fails quorum requests.
-pub const NO_MAJORITY: &str = "quorum requests fail until the missing replicas are back. A replica \
+pub const NO_MAJORITY: &str = "quorum requests fail until the missing replicas are back, so start them. A replica \
     that has restarted meanwhile counts for a majority only after order.waitSeconds, which a durable \
-    ring ignores. If the missing replica will never return, set that to 0 and remove log.isDurable in \
+    ring ignores. If the missing replica will never return, set order.waitSeconds to 0 and remove log.isDurable in \
     every desired.yaml until the ring serves; the writes that only it has are then lost";
 /// Appended to a sidecar's advice, which is written for Kubernetes.
 const IN_OTHER_WORDS: &str = " (Without Kubernetes, the spec is desired.yaml, the store's image is \
@@ -108,7 +108,9 @@ pub fn troubles(node: &NodeDir, report: Option<&NodeReport>) -> Vec<(String, Str
         let text = format!("its order has not begun, because {}", order.obstacle);
         all.extend((!order.obstacle.is_empty()).then(|| ("Classical".to_owned(), text)));
     } else if order(report).is_some_and(|it| !it.majority) {
-        let text = format!("that is normal for a moment in a failover. If it lasts, {NO_MAJORITY}");
+        let text = format!(
+            "this node cannot reach a majority of its replicas, which is normal for a moment in a failover. If it lasts, {NO_MAJORITY}"
+        );
         all = own("NoMajority", &text);
     }
     let findings = report.findings.iter();

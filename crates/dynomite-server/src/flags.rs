@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use clap::Parser;
 use dynomite_protocol::store::StoreKind;
 
-/// A Dynamo-style layer in front of Redis: replicates it over racks and datacenters.
+/// The Dynomite engine: a proxy that shards and replicates Redis, Valkey, Kvrocks or memcached
+/// across racks and datacenters.
 #[derive(Debug, Parser)]
 #[command(name = "dynomite", version, disable_version_flag = true)]
 pub(crate) struct Flags {

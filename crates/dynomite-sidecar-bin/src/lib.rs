@@ -48,7 +48,8 @@ enum Command {
     Verify(site::PodArguments),
     /// Write a backup to standard output: as Redis commands, or as a tar archive for Kvrocks.
     Export(export::Arguments),
-    /// Pass a request of the kubectl plugin to the running sidecar.
+    /// For the kubectl plugin: relay a request to list archived writes or to recover keys, from
+    /// standard input to the running sidecar.
     Keys(site::PodArguments),
 }
 

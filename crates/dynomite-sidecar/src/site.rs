@@ -49,22 +49,22 @@ pub struct Site {
 #[derive(Args, Clone, Copy, Debug)]
 pub struct Ports {
     /// The port for Redis clients
-    #[arg(long = "client-port", default_value_t = contract::PORT_CLIENT)]
+    #[arg(long = "client-port", value_name = "PORT", default_value_t = contract::PORT_CLIENT)]
     pub(crate) client: u16,
     /// The port for the engines of other nodes
-    #[arg(long = "peer-port", default_value_t = contract::PORT_PEER)]
+    #[arg(long = "peer-port", value_name = "PORT", default_value_t = contract::PORT_PEER)]
     pub(crate) peer: u16,
     /// The engine's REST port
-    #[arg(long = "admin-port", default_value_t = contract::PORT_ENGINE_ADMIN)]
+    #[arg(long = "admin-port", value_name = "PORT", default_value_t = contract::PORT_ENGINE_ADMIN)]
     pub(crate) admin: u16,
     /// The plain HTTP port: probes, metrics and the read-only REST paths
-    #[arg(long = "plain-port", default_value_t = contract::PORT_PLAIN)]
+    #[arg(long = "plain-port", value_name = "PORT", default_value_t = contract::PORT_PLAIN)]
     pub(crate) plain: u16,
     /// The mutual-TLS port: for the node's configuration and status report, and for replication
-    #[arg(long = "secure-port", default_value_t = contract::PORT_SECURE)]
+    #[arg(long = "secure-port", value_name = "PORT", default_value_t = contract::PORT_SECURE)]
     pub(crate) secure: u16,
     /// The loopback port through which the store replicates from its donor
-    #[arg(long = "replication-port", default_value_t = contract::PORT_REPLICATION)]
+    #[arg(long = "replication-port", value_name = "PORT", default_value_t = contract::PORT_REPLICATION)]
     pub replication: u16,
 }
 
@@ -87,8 +87,8 @@ pub struct PodArguments {
     /// The name of the node, and of its pod
     #[arg(long, env = contract::env::POD_NAME, default_value = "")]
     node: String,
-    /// The pod's UID. The operator uses it to address this very pod when it permits a node to
-    /// serve, or tells a node to load data
+    /// The pod's UID. The operator names it when it permits a node to serve or to load data, so that
+    /// a later pod with the same name does not obey
     #[arg(long, env = contract::env::POD_UID, default_value = "")]
     pod_uid: String,
     /// The directory of sockets and files that the pod's processes share

@@ -34,6 +34,7 @@ const FAILURES: &str = "crates/dynomite-engine/src/error_text.rs";
 const INTRODUCTION: &str = "\
 This table lists the errors that a ring itself sends to Redis and memcached clients. Search it for a few words of your error.
 `COMMAND` stands for the name of your command, and `…` for a part that varies. A memcached client gets `SERVER_ERROR` in place of `ERR`.
+A few rows have hardly any fixed text. Use such a row only if no other row matches. For a ring without Kubernetes, see [what the fields of the spec are called there](../guides/local-ring.md).
 
 | executed | meaning |
 |---|---|
@@ -43,6 +44,8 @@ This table lists the errors that a ring itself sends to Redis and memcached clie
 | up to here | The refused command had no effect. If a script called it, the script's earlier commands stay executed. |
 
 A command for keys on several nodes, such as `MSET` or `DEL`, can fail on one node after it has run on another, whatever the error is.
+A script or function can return any of these texts itself, after it has written. So treat every error of a script as \"up to here\" at best.
+A function must declare its keys in every database, so the advice to use databases 1 to 15 holds only for `EVAL`.
 See [after an error](clients.md#after-an-error) for what this means in common frameworks.
 
 Any other error comes from the store, and means what it means on a single server. Examples are `WRONGTYPE`, `BUSY`, and [`OOM command not allowed`](../runbooks/full.md).";
@@ -174,7 +177,7 @@ fn advice_in(text: &str) -> Option<String> {
         .max()?;
     let mut advice = message[start + 2..].chars();
     let first = advice.next().filter(|it| *it != VARIABLE)?;
-    let rest = advice.as_str().trim_end_matches(VARIABLE);
+    let rest = advice.as_str();
     Some(format!("{}{rest}.", first.to_ascii_uppercase()))
 }
 

@@ -83,6 +83,8 @@ impl Scripts {
             return Ok(None);
         }
         if cx.sessions.set_mode(id, Mode::RefusedDebugger, false) {
+            // Executed: no. Debug the script on a server outside the ring. To run it on the ring
+            // without the debugger, send it again.
             let text = "ERR Dynomite: COMMAND was not executed, because SCRIPT DEBUG was refused: debug the script at a \
                         store outside the ring";
             return Err(error_text::about(command.name, text));
