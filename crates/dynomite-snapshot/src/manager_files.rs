@@ -234,7 +234,7 @@ mod tests {
         ];
         let why = chosen(&keys, &wanted(None)).expect_err("2 is old");
         assert!(
-            why.contains("token 2 is of 2015-11-13") && why.contains("2015-11-22"),
+            why.contains("token 2 is from 2015-11-13") && why.contains("2015-11-22"),
             "{why}"
         );
         let mut named = wanted(None);

@@ -169,7 +169,7 @@ fn errors_name_the_field() {
         (
             "/snapshots/0/rdb",
             "REDIS0099".into(),
-            "snapshots[0].rdb: `REDIS0099` is no RDB",
+            "snapshots[0].rdb: `REDIS0099` is not a known RDB",
         ),
         (
             "/snapshots/0/object",
