@@ -655,7 +655,7 @@ mod tests {
             ("Pending", None, false, "claim data-ring-a-0 is not bound"),
             ("Pending", None, true, "waits for the scheduler"),
             ("Pending", Some("node1"), true, "has no address yet"),
-            ("Failed", Some("node1"), true, "has ended"),
+            ("Failed", Some("node1"), true, "has terminated"),
         ] {
             let mut world = FakeCluster::settled(3, 1);
             let observed = &mut world.observed;

@@ -274,7 +274,7 @@ mod tests {
         let mut world = asked(3);
         for (value, yields, words) in [
             ("a, c", [true, false, true], ""),
-            ("b,x", [false, true, false], "\"x\", which is no rack"),
+            ("b,x", [false, true, false], "\"x\", which is not a rack"),
             ("a,b,c", [true; 3], "every rack"),
             ("", [false; 3], ""),
         ] {

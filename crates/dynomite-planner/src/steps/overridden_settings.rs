@@ -170,7 +170,7 @@ mod tests {
         report(&mut world).restart_required = reported.map(str::to_owned).into();
         let message = world.waits()[0].message();
         assert!(
-            message.contains("take store.settings.maxclients, store.settings.timeout only"),
+            message.contains("apply store.settings.maxclients, store.settings.timeout only"),
             "{message}"
         );
     }

@@ -77,7 +77,7 @@ fn rings_that_cannot_archive_are_refused_with_the_reason() {
         ("store.kind", json!("kvrocks"), "replayed"),
         ("store.kind", json!("memcached"), "replayed"),
         ("remoteDatacenters", remote, "a home"),
-        ("backup.log.store", json!("other"), "no store"),
+        ("backup.log.store", json!("other"), "unknown store"),
         ("backup.log.retention", json!("5m"), "hours"),
     ] {
         let mut world = FakeCluster::with_log(3, 1);

@@ -140,7 +140,7 @@ fn unknown_tokens_and_nodes_are_refused_by_name() {
             &[],
             &["ring-z-9"],
             "NoSuchNode",
-            "spec.nodes names \"ring-z-9\"",
+            "spec.nodes lists \"ring-z-9\"",
         ),
     ];
     for (tokens, nodes, reason, words) in tables {
