@@ -2,7 +2,7 @@
 //! later.
 
 use anyhow::{Result, ensure};
-use dynomite_e2e::{Namespace, Operator, TestCluster, TestRing, data};
+use dynomite_e2e::{Namespace, Operator, TestCluster, TestRing, data, holds, wait_for};
 use serde_json::json;
 
 use super::{COMPLETION_TIMEOUT, PODS, World, approve, runs_earlier_image};
@@ -15,11 +15,12 @@ impl World<'_> {
         let request = format!("JSON.SET {name} $ {name}-value\n");
         let answer = data::ask_engine(self.cluster, &self.ring, "ring-a-0", &request)?;
         ensure!(answer.trim() == "OK", "{name}: {answer}");
-        self.held()?;
         for pod in self.ring.pod_uids()?.keys() {
             for key in all {
-                let value = self.ring.redis_cli(pod, &["JSON.GET", key])?;
-                ensure!(value == format!("{key}-value"), "{key} at {pod}: {value}");
+                wait_for(&format!("{key} at {pod}"), COMPLETION_TIMEOUT, || {
+                    let value = self.ring.redis_cli(pod, &["JSON.GET", key])?;
+                    Ok(holds(value == format!("{key}-value"), value))
+                })?;
             }
         }
         Ok(())
