@@ -28,6 +28,7 @@ pub const NETFLIX: &str = "Netflix's engine";
 pub const ONE_NODE: &str = "one node";
 pub const THREE_RACKS: &str = "three racks";
 pub const PRIMARY: &str = "primary";
+pub const WAITING_PRIMARY: &str = "primary with WAIT";
 
 /// The key that is written after a load, to detect when all replicas have applied the load. See
 /// [`Replicas::marker`].
@@ -110,8 +111,8 @@ impl Candidate {
         Self::single(BARE, store.address(), None, program, store, dir)
     }
 
-    /// Starts a Redis primary with two replicas. With credentials, the stores also keep append-only
-    /// files.
+    /// Starts a Redis primary with two replicas, whose clients do not wait for the replicas. With
+    /// credentials, the stores also keep append-only files.
     pub fn primary(
         program: &Path,
         credentials: Option<&Rc<Credentials>>,
@@ -148,7 +149,7 @@ impl Candidate {
             address: addresses[0],
             further_addresses: Vec::new(),
             peer_addresses: Vec::new(),
-            protocol: Protocol::RedisWithWait,
+            protocol: Protocol::Redis,
             proxies: Vec::new(),
             stores: stores.iter().map(|(store, _)| store.pid()).collect(),
             credentials: credentials.cloned(),
@@ -326,6 +327,15 @@ impl Candidate {
         Self {
             credentials: credentials.cloned(),
             ..self
+        }
+    }
+
+    /// The same primary, with clients that send `WAIT 1` after each pipeline of writes.
+    pub fn with_wait(&self) -> Self {
+        Self {
+            name: WAITING_PRIMARY,
+            protocol: Protocol::RedisWithWait,
+            ..self.clone()
         }
     }
 

@@ -1,4 +1,4 @@
-//! Reads the number and the load of this machine's CPUs, and pins processes to them.
+//! Reads the number, the model and the load of this machine's CPUs, and pins processes to them.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -28,12 +28,30 @@ pub fn load() -> f64 {
     text.split(' ').next().unwrap().parse().unwrap()
 }
 
-/// A sentence with the number of CPUs and the load average, which a reader needs to judge the
+/// The number and the model of the CPUs. A hypervisor may shorten the model's name to a product
+/// line, so the numbers that identify the generation follow it.
+pub fn description() -> String {
+    let text = fs::read_to_string("/proc/cpuinfo").unwrap();
+    let field = |name: &str| {
+        let mut fields = text.lines().filter_map(|it| it.split_once(':'));
+        fields.find_map(|(key, value)| (key.trim() == name).then(|| value.trim()))
+    };
+    let generation = (field("cpu family").zip(field("model")))
+        .map(|(family, model)| format!(", family {family}, model {model}"));
+    format!(
+        "{} CPUs ({}{})",
+        processor_count(),
+        field("model name").unwrap_or(std::env::consts::ARCH),
+        generation.unwrap_or_default()
+    )
+}
+
+/// A sentence with the CPUs and the load average, which a reader needs to judge the
 /// results.
 pub fn circumstances() -> String {
     format!(
-        "All programs share {} CPUs. The load average of the last minute is {}.",
-        processor_count(),
+        "All programs share {}. The load average of the last minute is {}.",
+        description(),
         load()
     )
 }

@@ -80,8 +80,9 @@ impl Common {
 
 #[derive(Subcommand)]
 enum Benchmark {
-    /// Compares quorum writes with a primary that has two replicas and `WAIT 1`: throughput, CPU
-    /// time, memory and latency. Also measures a failover, and rings of 12 and 48 nodes.
+    /// Compares quorum writes with a primary that has two replicas, with and without `WAIT 1`:
+    /// throughput, CPU time, memory and latency. Also measures a failover, and rings of 12 and 48
+    /// nodes.
     Writes(writes::WritesOptions),
     /// Compares the write throughput of a ring with `durability: Disk`, a primary with `WAITAOF`,
     /// and etcd: on this machine's disk, and on a simulated disk whose fsync takes 2 ms.

@@ -6,6 +6,8 @@ use std::fs;
 use anyhow::{Context as _, Result};
 use workshop::{filesystem, workspace};
 
+use crate::machine;
+
 /// The page `docs/reference/performance.md`, into which benchmarks write the results that matter to
 /// users. A benchmark only prints its other results. A run with `--quick` does not change the page.
 #[derive(Clone, Copy)]
@@ -25,7 +27,8 @@ impl Page {
     }
 
     /// Prints `content`, and writes it to the page between the comments `<!-- begin SECTION -->`
-    /// and `<!-- end SECTION -->`.
+    /// and `<!-- end SECTION -->`. Each section names its version and its CPUs, because the
+    /// sections may come from different runs.
     pub fn publish(self, section: &str, content: &str) -> Result<()> {
         println!("\n{content}");
         if !self.is_written {
@@ -36,9 +39,14 @@ impl Page {
         let [begin, end] = ["begin", "end"].map(|it| format!("<!-- {it} {section} -->\n"));
         let ((before, _), (_, after)) = (text.split_once(&begin).zip(text.split_once(&end)))
             .with_context(|| format!("{} has no section {section}", path.display()))?;
+        let origin = format!(
+            "\n*Version {}, on {}.*\n",
+            env!("CARGO_PKG_VERSION"),
+            machine::description()
+        );
         Ok(fs::write(
             &path,
-            [before, &begin, content, &end, after].concat(),
+            [before, &begin, content, &origin, &end, after].concat(),
         )?)
     }
 
@@ -68,7 +76,7 @@ impl Page {
     ) -> Result<String> {
         const WIDTH: f64 = 640.0;
         const LABELS: f64 = 190.0;
-        const COLOURS: [&str; 3] = ["#3b7dd8", "#9aa4b1", "#d8893b"];
+        const COLOURS: [&str; 4] = ["#3b7dd8", "#57606a", "#b6bfca", "#d8893b"];
         let bar = |x: f64, y: f64, length: f64, colour: &str, label: &str| {
             format!(
                 "<rect x=\"{x}\" y=\"{y}\" width=\"{length:.0}\" height=\"18\" rx=\"3\" fill=\"{colour}\"/>\
@@ -78,7 +86,7 @@ impl Page {
             )
         };
         let (mut text, mut y) = (String::new(), 10.0);
-        for ((name, colour), x) in legend.iter().zip(COLOURS).zip([10.0, 220.0, 430.0]) {
+        for ((name, colour), x) in legend.iter().zip(COLOURS).zip([10.0, 130.0, 270.0, 470.0]) {
             text += &bar(x, 10.0, 18.0, colour, name);
             y = 46.0;
         }

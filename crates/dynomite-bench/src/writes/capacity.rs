@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 
 use super::servers::{Servers, Settings};
-use super::{RING, WritesBench};
-use crate::candidate::{Candidate, Cost, PRIMARY, rotated};
-use crate::page::{ratio, table};
+use super::{BASELINES, RING, WritesBench};
+use crate::candidate::{Candidate, Cost, rotated};
+use crate::page::{cells, ratio, table};
 use crate::samples::Samples;
 use crate::uniform_load::{MISS, MOSTLY_GET, UniformLoad, Workload};
 
@@ -43,17 +43,22 @@ pub(super) fn run(bench: &WritesBench<'_>) -> Result<()> {
     let costs = measure(bench, &Servers::start(bench, &Settings::Bare));
     let labels = LOADS.map(|it| it.0);
     let rows = labels.iter().enumerate().map(|(row, label)| {
-        let [ring, primary] = [RING, PRIMARY].map(|name| costs.median(row, name, |it| it.busiest));
-        let bytes = costs.median(row, RING, |it| it.bytes);
-        let [ring_time, primary_time, bytes] =
-            [ring, primary, bytes].map(Option::unwrap_or_default);
+        let busiest = |name| costs.median(row, name, |it| it.busiest);
+        let time = |name| format!("{:.1}", busiest(name).unwrap());
         format!(
-            "{label} | {ring_time:.1} | {primary_time:.1} | {} | {bytes:.0}",
-            ratio(primary, ring)
+            "{label} | {} | {} | {} | {:.0}",
+            time(RING),
+            cells(BASELINES.map(time)),
+            cells(BASELINES.map(|it| ratio(busiest(it), busiest(RING)))),
+            costs.median(row, RING, |it| it.bytes).unwrap()
         )
     });
-    let head = "load | CPU µs per request, ring's busiest process | CPU µs per request, primary | throughput ratio, ring / primary | bytes between racks per request";
-    bench.page.publish("capacity", &table(head, rows))?;
+    let head = format!(
+        "CPU µs per request in the busiest process | {RING} | {} | {} | bytes between racks per request",
+        BASELINES.join(" | "),
+        cells(BASELINES.map(|it| format!("throughput, {RING} / {it}")))
+    );
+    bench.page.publish("capacity", &table(&head, rows))?;
     bench.compare("µs in the busiest process", &labels, &costs, |it| {
         it.busiest
     });
@@ -68,7 +73,7 @@ fn measure(bench: &WritesBench<'_>, servers: &Servers) -> Samples<Cost> {
         .rings
         .iter()
         .map(|(name, ring)| Candidate::at_all_racks(name, ring));
-    let all: Vec<_> = rings.chain([servers.primary.clone()]).collect();
+    let all: Vec<_> = rings.chain(servers.primaries()).collect();
     for round in 0..bench.rounds {
         for (row, (_, load, level)) in LOADS.into_iter().enumerate() {
             servers.set_read_level(level);

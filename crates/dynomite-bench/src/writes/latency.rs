@@ -10,7 +10,7 @@ use dynomite_rig::{Connection, Shape};
 
 use super::servers::{Servers, Settings};
 use super::{KVROCKS, RING, WritesBench};
-use crate::candidate::{Candidate, PRIMARY, RACK_LATENCY, rotated};
+use crate::candidate::{Candidate, PRIMARY, RACK_LATENCY, WAITING_PRIMARY, rotated};
 use crate::page::table;
 use crate::samples::Percentiles;
 use crate::uniform_load::{CONNECTIONS, Protocol, WAIT};
@@ -31,7 +31,9 @@ pub(super) fn run(bench: &WritesBench<'_>) -> Result<()> {
     let settings = Settings::of_readme();
     let (near, far) = (near(bench, &settings), far(bench, &settings));
     let near_row = |name| Some((name, STEADY_RATE, *near.get(name)?));
-    let rows = [RING, PRIMARY, KVROCKS].into_iter().filter_map(near_row);
+    let rows = [RING, PRIMARY, WAITING_PRIMARY, KVROCKS]
+        .into_iter()
+        .filter_map(near_row);
     let rows = rows.chain([(FAR_RING, FAR_RATE, far[RING])]);
     bench.page.publish("latency", &latency_table("", rows))?;
     if bench.engines.len() > 1 {

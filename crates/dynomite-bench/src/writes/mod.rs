@@ -1,5 +1,5 @@
-//! Measures the cost of a quorum write. The baselines are a primary with two replicas and `WAIT 1`,
-//! and older engines.
+//! Measures the cost of a quorum write. The baselines are a primary with two replicas, with and
+//! without `WAIT 1`, and older engines.
 //!
 //! - `requests`, `capacity`, `latency`, `failover`, `widths`: the parts
 //! - `servers`: starts the rings and the primary
@@ -22,7 +22,7 @@ use clap::{ValueEnum, value_parser};
 use dynomite_rig::Engine;
 use workshop::image::Name;
 
-use crate::candidate::PRIMARY;
+use crate::candidate::{PRIMARY, WAITING_PRIMARY};
 use crate::machine::circumstances;
 use crate::page::Page;
 use crate::{Common, programs};
@@ -30,6 +30,7 @@ use servers::Settings;
 
 const RING: &str = "ring";
 const KVROCKS: &str = "ring of Kvrocks";
+const BASELINES: [&str; 2] = [PRIMARY, WAITING_PRIMARY];
 
 /// How long a ring must be without requests before it counts as idle. It finishes its startup work
 /// in that time.
@@ -169,7 +170,8 @@ fn engines(options: &WritesOptions, common: &Common) -> Result<Vec<Contender>> {
     };
     let mut engines = vec![contender(RING, programs::engine(common)?)];
     for from in &options.from {
-        let is_free = |name: &str| name != PRIMARY && engines.iter().all(|it| it.name != name);
+        let is_free =
+            |name: &str| !BASELINES.contains(&name) && engines.iter().all(|it| it.name != name);
         let file = Path::new(from).file_name().and_then(|it| it.to_str());
         let name = file.filter(|it| is_free(it)).unwrap_or(from);
         ensure!(

@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::Result;
 
 use super::servers::{Servers, Settings, mebibytes};
-use super::{KVROCKS, RING, WritesBench};
-use crate::candidate::{Cost, PRIMARY, rotated};
+use super::{BASELINES, KVROCKS, RING, WritesBench};
+use crate::candidate::{Cost, PRIMARY, WAITING_PRIMARY, rotated};
 use crate::page::{Page, cells, ratio, table};
 use crate::samples::Samples;
 use crate::uniform_load::{SET_THEN_GET, UniformLoad, Workload};
@@ -15,7 +15,14 @@ use crate::uniform_load::{SET_THEN_GET, UniformLoad, Workload};
 const DATABASE_1: &str = "ring, database 1";
 const TWO_DATABASES: &str = "ring, databases 0 and 1";
 /// The order of the benchmarked setups in tables and charts.
-const ORDER: [&str; 5] = [RING, PRIMARY, KVROCKS, DATABASE_1, TWO_DATABASES];
+const ORDER: [&str; 6] = [
+    RING,
+    PRIMARY,
+    WAITING_PRIMARY,
+    KVROCKS,
+    DATABASE_1,
+    TWO_DATABASES,
+];
 
 #[derive(Clone, Copy)]
 pub(super) struct Load {
@@ -156,15 +163,13 @@ fn rates(labels: &[&str], costs: &Samples<Cost>) -> String {
             let time = costs.median(row, name, Cost::of_servers)?;
             Some(format!("{:.1} ({time:.0} µs)", rate(name)?))
         });
-        format!(
-            "{label} | {} | {}",
-            cells(figures),
-            ratio(rate(RING), rate(PRIMARY))
-        )
+        let ratios = BASELINES.map(|it| ratio(rate(RING), rate(it)));
+        format!("{label} | {} | {}", cells(figures), cells(ratios))
     });
     let head = format!(
-        "thousand requests a second (CPU time per request) | {} | ratio, ring / primary",
-        names.join(" | ")
+        "thousand requests a second (CPU time per request) | {} | {}",
+        names.join(" | "),
+        cells(BASELINES.map(|it| format!("{RING} / {it}")))
     );
     table(&head, lines)
 }

@@ -47,7 +47,7 @@ impl Settings {
 /// Redis primary with two replicas.
 pub(super) struct Servers {
     pub(super) rings: Vec<(&'static str, Rc<Ring>)>,
-    pub(super) primary: Candidate,
+    primary: Candidate,
 }
 
 impl Servers {
@@ -69,7 +69,13 @@ impl Servers {
             .rings
             .iter()
             .map(|(name, ring)| Candidate::at_follower(name, ring).requiring(credentials));
-        rings.chain([self.primary.clone()]).collect()
+        rings.chain(self.primaries()).collect()
+    }
+
+    /// The baselines: the primary with clients that do not wait for a replica, and with clients
+    /// that do.
+    pub(super) fn primaries(&self) -> [Candidate; 2] {
+        [self.primary.clone(), self.primary.with_wait()]
     }
 
     /// Sets the consistency level of reads. It applies to connections that are opened later.
@@ -82,11 +88,11 @@ impl Servers {
         }
     }
 
-    /// Checks that the primary gets exactly one `WAIT` for each pipeline of writes, because only
-    /// then is the comparison fair. `write` sends the writes, and returns their number.
+    /// Checks that the waiting clients send exactly one `WAIT` for each pipeline of writes, because
+    /// only then is the comparison fair. `write` sends the writes, and returns their number.
     pub(super) fn check_primary(&self, pipeline: usize, write: impl FnOnce(&Candidate) -> usize) {
         self.primary.client().expect("CONFIG RESETSTAT", "+OK");
-        let writes = write(&self.primary);
+        let writes = write(&self.primary.with_wait());
         let counted = self.primary.client().ask_text("INFO commandstats");
         for (command, calls) in [("set", writes), ("wait", writes / pipeline)] {
             let line = format!("cmdstat_{command}:calls={calls},");
