@@ -248,15 +248,20 @@ impl Holdings {
     }
 
     /// Whether copying this replica is as good as copying the reference (the replica with which the
-    /// fewest writes are lost). It is not if this replica's rack does not vote and is being
-    /// removed, because the last comparison of keys may have skipped that rack.
+    /// fewest writes are lost).
     pub(crate) fn is_like_reference(&self, name: &str) -> bool {
         let x = self.names.iter().position(|it| it == name);
         x.zip(self.reference).is_none_or(|(x, reference)| {
-            let is_compared = self.replicas[x].votes || self.replicas[x].is_declared;
-            x == reference
-                || is_compared && self.sum(|it| it[reference].gets() && !it[x].gets()) == 0
+            let lacks = || self.sum(|it| it[reference].gets() && !it[x].gets());
+            x == reference || !self.is_dismissed(name) && lacks() == 0
         })
+    }
+
+    /// Whether this replica's rack is being removed, and no longer votes. The last comparison of
+    /// keys may have skipped such a replica, and no full resync brings it the repairs.
+    pub(crate) fn is_dismissed(&self, name: &str) -> bool {
+        let mut replicas = self.names.iter().zip(&self.replicas);
+        replicas.any(|(own, it)| own == name && !it.votes && !it.is_declared)
     }
 
     /// Whether even the best replica, the reference, has missed writes that a quorum may have

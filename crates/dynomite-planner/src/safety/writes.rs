@@ -372,6 +372,9 @@ impl Question<'_, '_> {
                     node.has_proven_files() && (!node.has_proof() || node.terminating());
                 node.report.is_err() || node.in_doubt().is_some() || has_files
             }
+            // A replica that is down may have formed a quorum with the node that is to copy. If that
+            // node's numbers are approximate, no report shows those writes.
+            Change::Renewal(_) if !node.has_proof() && self.takes_approximate_node() => true,
             // Only a node that may still be accepting writes is a risk here, because the remaining
             // kinds of change keep the files of other nodes.
             _ => may_take_writes(node) && !self.replicas_get_its_writes(),
@@ -381,6 +384,11 @@ impl Question<'_, '_> {
         } else {
             Hold::Missed
         }
+    }
+
+    fn takes_approximate_node(&self) -> bool {
+        let mut nodes = self.nodes.iter();
+        !self.is_ordered() && nodes.any(|it| self.takes(it) && it.is_approximate())
     }
 
     /// Whether the replicas report that they still receive the writes of a node that the operator

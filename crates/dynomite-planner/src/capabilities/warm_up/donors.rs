@@ -12,9 +12,10 @@ use crate::ring::{Node, Ring};
 /// The node may have to use this list while the operator is down. So unproven replicas stay in
 /// the list, which is safe because they refuse to be copied until they are proven. A replica that
 /// has missed writes does not know that, and would not refuse. So it is left out while another
-/// replica has those writes. A replica that is partitioned off, or differs from its leader, comes
-/// after the other proven replicas. Among equals, the least busy donor comes first, and then the
-/// donor in the rack that follows the node's own rack.
+/// replica has those writes. A replica comes after the other proven replicas if it is
+/// partitioned off, differs from its leader, or is in a removed rack that no longer votes. Among
+/// equals, the least busy donor comes first, and then the donor in the rack that follows the node's
+/// own rack.
 ///
 /// In a classical (leaderless) ring, a node that has missed writes discards its data and copies
 /// a donor. The operator has checked that this is safe against one replica, the *reference*. So
@@ -73,7 +74,8 @@ fn ranked<'r, 'a>(
     let place = |name: &str| racks.iter().position(|rack| *rack == name).unwrap_or(0);
     let own = place(&node.rack.name);
     donors.sort_by_key(|other| {
-        let is_poor = ring.sync.is_poor_donor(&other.name);
+        let is_poor = ring.sync.is_poor_donor(&other.name)
+            || holdings.is_some_and(|it| it.is_dismissed(&other.name));
         let class = match &other.report {
             Ok(_) if proven(other) => u8::from(is_poor),
             Ok(_) => 2,
