@@ -97,7 +97,7 @@ impl Write {
     }
 
     /// Whether a store has the write at all, even at another position or with another id.
-    pub(crate) fn has_effect_in(&self, keys: &Keys) -> bool {
+    fn has_effect_in(&self, keys: &Keys) -> bool {
         keys.get(&self.key).is_some_and(|item| {
             let elements = item.value.elements();
             let is_there = |own: &String| elements.iter().any(|it| content(it) == content(own));

@@ -32,9 +32,6 @@ pub(crate) const MAX_REPLICATION_LATENCY_MS: u64 = 400;
 /// How stale a read may be where reads are not linearizable, in milliseconds. A follower that lags
 /// by a second redirects its reads to another rack.
 const MAX_STALE_READ_AGE_MS: u64 = 3000;
-/// How soon a single lost packet can make a node reroute a request to another replica, in
-/// milliseconds.
-const REROUTE_THRESHOLD_MS: u64 = 200;
 /// Once a sidecar has learned a peer's new address, its engine connects there within this many
 /// milliseconds.
 const NEW_ADDRESS_DELAY_MS: u64 = 2000;
@@ -181,14 +178,11 @@ impl World {
     pub(crate) fn note_acknowledged(&mut self, token: Token, write: Write, promise: Promise) {
         let may_be_missed = self.config.misses_writes || self.is_misaddressed(write.sent);
         let ledger = &mut self.oracle.ledger;
-        let is_rerouted = self.ring.network.lost_at >= Some(write.sent)
-            && self.ring.now >= write.sent + ms(REROUTE_THRESHOLD_MS);
         let standing = match (promise.is_quorum, promise.is_classical) {
             _ if self.config.calm || self.config.in_order => None,
             (true, true) if may_be_missed => Some(Standing::Majority),
             (true, _) => None,
             (false, true) => Some(Standing::Minority),
-            (false, false) if is_rerouted => Some(Standing::Rerouted),
             (false, false) => Some(Standing::Ordered),
         };
         match standing {

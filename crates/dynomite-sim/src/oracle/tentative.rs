@@ -25,9 +25,6 @@ const MAX_RESTART_DURATION: Duration = Duration::from_secs(4);
 pub(super) enum Standing {
     /// A ring with leaders has acknowledged the write at `DC_ONE`.
     Ordered,
-    /// Like `Ordered`, but the write was slow on a network that loses packets. So the node that
-    /// received it may have retried it at another replica, and then again at the first replica.
-    Rerouted,
     /// Only a minority of the replicas of a classical (leaderless) ring has had the write.
     Minority,
     /// A majority of the replicas of a classical (leaderless) ring has had the write.
@@ -176,12 +173,12 @@ impl World {
             last.is_some_and(|it| !self.declared().contains(&it.node))
         };
         match it.standing {
-            Standing::Ordered | Standing::Rerouted if it.is_taken_over => [
+            Standing::Ordered if it.is_taken_over => [
                 vec![Excuse::recorded(write.sent)],
                 write.excuses(ring, keys),
             ]
             .concat(),
-            Standing::Ordered | Standing::Rerouted
+            Standing::Ordered
                 if is_switched
                     || is_removed()
                     || have_all_failed() && !write.excuses(ring, keys).is_empty() =>
@@ -190,10 +187,7 @@ impl World {
                 excuses.push(Excuse::recorded(write.sent));
                 excuses
             }
-            // Allow a retried write to end at another position, or with another stream id, than its
-            // client was told. See "With a leader" in `docs/reference/recovery.md`.
-            Standing::Rerouted if write.has_effect_in(keys) => vec![Excuse::Silent],
-            Standing::Ordered | Standing::Rerouted => write.excuses(ring, keys),
+            Standing::Ordered => write.excuses(ring, keys),
             Standing::GivenUp => vec![Excuse::recorded(write.sent)],
             // A classical (leaderless) ring loses a write if the last replica that had it crashes,
             // and does not report that loss. See "In a classical ring" in

@@ -65,8 +65,6 @@ pub struct Network {
     pub delay: Duration,
     /// The percentage of packets between nodes that are lost and retransmitted.
     pub loss_percent: u64,
-    /// When the last packet was lost.
-    pub(crate) lost_at: Option<Duration>,
     /// The pairs of nodes for which all packets from the first to the second are blocked.
     pub(super) blocked: BTreeSet<(usize, usize)>,
     /// The pairs of nodes for which the first can open connections to the second, but those
@@ -290,11 +288,7 @@ impl Ring {
     /// Decides at random whether one packet is lost.
     pub(crate) fn is_lost(&mut self) -> bool {
         let percent = self.network.loss_percent;
-        let is_lost = percent > 0 && self.random.below(100) < percent;
-        if is_lost {
-            self.network.lost_at = Some(self.now);
-        }
-        is_lost
+        percent > 0 && self.random.below(100) < percent
     }
 
     fn enqueue(&mut self, wire: usize, to: usize, delay: Duration, packet: Packet) {

@@ -6,6 +6,10 @@
 //! order. So the leader sees a coordinator's request ids only increase, and executes each request
 //! once. The exception is a *local write*, which a replica outside the home datacenter acknowledges
 //! without a leader. It is resent only if that replica reports that it has not executed the write.
+//!
+//! A write at `DC_ONE` fails over only once. Both sides of a partition may execute it, and their
+//! merge keeps the result of the later attempt. A third attempt could get the stored answer of the
+//! first attempt, and so give the client a result that the merge then replaces.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -45,8 +49,8 @@ pub(crate) struct Handling {
 
 #[derive(Debug)]
 struct Submitted {
-    /// Whether the target may have executed this write itself, without a leader (a local write).
-    /// Such a write cannot be resent to another replica.
+    /// Whether this write cannot be resent to another replica. Either the target may have executed
+    /// it without a leader (a local write), or it is a write at `DC_ONE` that has failed over once.
     is_bound: bool,
     operation: Operation,
     part: PartId,
@@ -58,7 +62,7 @@ struct Route {
     bytes: usize,
     target: Option<LinkId>,
     /// Whether a failover is pending. The target gets no more requests, but may still answer the
-    /// writes that it executes without a leader (local writes).
+    /// writes that cannot be resent.
     is_leaving: bool,
     /// The id of the last request that was sent to the target.
     sent: u64,
@@ -203,7 +207,7 @@ impl Routes {
             route.group_by_database(fixed_id, |part| Some(cx.jobs.get(part.job)?.session()));
             let best = route.best_replica(cx, own, token);
             if best != route.target || route.is_leaving {
-                if route.awaits_local_writes(cx.now.since_start) {
+                if route.awaits_bound_writes(cx.now.since_start) {
                     continue;
                 }
                 if !route.has_left_order(cx, own, token) {
@@ -228,7 +232,12 @@ impl Routes {
                 .requests
                 .partition_point(|it| it.operation.id <= route.sent);
             let unsent = route.requests.range_mut(next..).map(|it| {
-                it.is_bound = it.operation.local && it.operation.write;
+                let operation = &it.operation;
+                it.is_bound = if operation.local {
+                    operation.write
+                } else {
+                    operation.is_write_at_one() && operation.id <= route.in_doubt
+                };
                 it.operation.clone()
             });
             if target == LinkId::STORE {
@@ -287,11 +296,11 @@ impl Routes {
             // leaders. Other replicas may have switched already, and would never execute a
             // leaderless write.
             Reply::Returned(_) if now.saturating_sub(route.since) < fallback_timeout(cx.view()) => {
-                route.give_up_local_writes(cx);
+                route.give_up_bound_writes(cx);
                 route.sent = 0;
             }
             Reply::Returned(after) => {
-                route.give_up_local_writes(cx);
+                route.give_up_bound_writes(cx);
                 let executed = route
                     .requests
                     .partition_point(|it| it.operation.id <= after);
@@ -421,17 +430,16 @@ impl Route {
         }
     }
 
-    /// Whether the failover must wait for the current replica to answer the writes that it executes
-    /// without a leader (local writes). These cannot be resent, so without the wait a graceful
-    /// shutdown would fail them.
-    fn awaits_local_writes(&mut self, now: Duration) -> bool {
+    /// Whether the failover must wait for the current replica to answer the writes that cannot be
+    /// resent. Without the wait, a graceful shutdown would fail them.
+    fn awaits_bound_writes(&mut self, now: Duration) -> bool {
         self.is_leaving = self.target.is_some()
             && now < self.since + FAILOVER_TIMEOUT
             && self.requests.iter().any(|it| it.is_bound);
         self.is_leaving
     }
 
-    fn give_up_local_writes(&mut self, cx: &mut Context<'_>) {
+    fn give_up_bound_writes(&mut self, cx: &mut Context<'_>) {
         self.requests.retain(|it| {
             if it.is_bound {
                 self.bytes -= it.operation.payload.len();
@@ -459,7 +467,7 @@ impl Route {
         while let Some(old) = self.pop_if(|it| cx.jobs.get(it.part.job).is_none_or(is_old)) {
             cx.fail_part(old.part, error_text::UNKNOWN_OUTCOME);
         }
-        self.give_up_local_writes(cx);
+        self.give_up_bound_writes(cx);
         let sent = self.sent;
         for request in self
             .requests
