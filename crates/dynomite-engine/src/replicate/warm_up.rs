@@ -33,6 +33,7 @@ impl Replication {
             self.ordered.cut(cx.now, id)?;
         } else {
             self.classical.cut(cx, id)?;
+            self.ordered.note_classical_cut(cx.now);
         }
         Ok(id)
     }

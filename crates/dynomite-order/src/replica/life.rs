@@ -241,6 +241,15 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         self.leave_order();
     }
 
+    /// Records a possible loss, because another node copies this store although this replica has
+    /// left leader-based replication without a majority. Such a replica is copied only if the
+    /// replicas with later commits have lost their data, and no election will follow that could
+    /// record the loss.
+    pub fn note_copy_after_lone_end(&mut self) {
+        tracing::warn!("this store is copied, but may lack the last writes of its former leader");
+        self.note_loss(LossCause::GivenUp, 0);
+    }
+
     pub(super) fn leave_order(&mut self) {
         tracing::info!("one order of writes has ended");
         self.kept_log = None;

@@ -212,7 +212,10 @@ impl Ordered {
                 Action::HangUp(id) => self.hang_up(id.into()),
                 Action::Volume(job) => self.outputs.push_back(Output::Volume(job)),
                 Action::Cut(id, cut) => return Some(OrderEvent::Cut(id, cut)),
-                Action::Ended(ending) => return Some(OrderEvent::Ended(ending)),
+                Action::Ended(ending) => {
+                    self.switch.note_end(&ending);
+                    return Some(OrderEvent::Ended(ending));
+                }
             }
         }
         self.commit_reports.update(cx, &self.replica);
@@ -423,6 +426,14 @@ impl Ordered {
         self.touch(now);
         self.replica.request_cut(id);
         Ok(())
+    }
+
+    /// Called when another node copies this store in the classical mode.
+    pub(super) fn note_classical_cut(&mut self, now: Now) {
+        if self.switch.take_ended_alone() {
+            self.touch(now);
+            self.replica.note_copy_after_lone_end();
+        }
     }
 
     /// Sets the replica's log position to that of the data that a warm-up has copied. `position` is

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dynomite_order::{Beginning, Config, Store as _};
+use dynomite_order::{Beginning, Config, Ending, Store as _};
 use dynomite_protocol::consistency::Consistency;
 use dynomite_protocol::dnode::OrderState;
 use dynomite_protocol::order::DesiredOrder;
@@ -90,6 +90,9 @@ pub(super) struct Switch {
     /// already configured. This node may have been a voter before, and have forgotten its votes and
     /// its log.
     is_late_copy: bool,
+    /// Whether the replica has switched leader-based replication off without a majority, and has
+    /// not copied another replica since. The other replicas may have committed further entries.
+    has_ended_alone: bool,
     /// The last `Hello` message of each connected engine, with a sequence number that shows which
     /// message is the newest.
     hellos: BTreeMap<SessionId, (Hello, u64)>,
@@ -120,7 +123,16 @@ impl Switch {
     }
 
     pub(super) fn note_classical_copy(&mut self, is_order_wanted: bool) {
-        self.is_late_copy = is_order_wanted;
+        (self.is_late_copy, self.has_ended_alone) = (is_order_wanted, false);
+    }
+
+    pub(super) fn note_end(&mut self, ending: &Ending) {
+        let at = &ending.position;
+        self.has_ended_alone = at.history != 0 && (!ending.is_complete || at.committed < at.last);
+    }
+
+    pub(super) fn take_ended_alone(&mut self) -> bool {
+        std::mem::take(&mut self.has_ended_alone)
     }
 
     pub(super) fn take_hello(&mut self, id: SessionId, hello: Hello) {
@@ -240,6 +252,11 @@ impl Switch {
         if std::mem::replace(&mut self.said, words) != words {
             self.said_at = cx.now.since_start;
             self.say_hello_to_all(cx);
+            if self.agreed && store.has_distributed {
+                for link in cx.links.ids_where(Link::takes_order_messages) {
+                    cx.links.probe(cx.now, link, cx.counters);
+                }
+            }
         }
     }
 
@@ -264,7 +281,18 @@ impl Switch {
         // replicas may still accept leaderless writes, and the first leader would overwrite those
         // writes.
         let may_lead = !store.has_distributed || has_begun || self.hears_half(cx);
-        may_lead && self.have_all_said(cx.sessions, |it| it.agreed || it.wants && follows_first)
+        may_lead
+            && (!store.has_distributed || self.are_hellos_current(cx))
+            && self.have_all_said(cx.sessions, |it| it.agreed || it.wants && follows_first)
+    }
+
+    /// Whether every peer has answered since this engine agreed, or has had the time to do so. An
+    /// engine that was frozen first reads old `Hello` messages. Their senders may have closed the
+    /// connections since, and sent further leaderless writes that this engine does not know of.
+    fn are_hellos_current(&self, cx: &Context<'_>) -> bool {
+        let has_answered = |it: &Link| it.is_up() && it.last_received() > self.said_at;
+        cx.links.local_peers().all(has_answered)
+            || cx.now.since_start >= self.said_at + AGREEMENT_TIMEOUT
     }
 
     /// The ways in which the store's data may differ from the other replicas when its log starts.
