@@ -49,17 +49,20 @@ impl Records {
     }
 
     /// Matches one lost write with a report of lost writes, and decrements that report's count.
-    /// Uses the oldest matching report, so that newer reports remain for newer writes. Returns
-    /// false if `excuse` requires a report and none matches.
-    pub(super) fn redeem(&mut self, token: Token, excuse: Excuse) -> bool {
-        let Excuse::Recorded { since, is_conflict } = excuse else {
+    /// Uses the oldest report that fits any of the excuses, so that newer reports remain for newer
+    /// writes. Returns false if every excuse requires a report and none matches.
+    pub(super) fn redeem(&mut self, token: Token, excuses: &[Excuse]) -> bool {
+        if excuses.iter().any(|it| matches!(it, Excuse::Silent)) {
             return true;
-        };
+        }
         let found = self.all.iter_mut().find(|it| {
+            let fits = |excuse: &Excuse| {
+                matches!(*excuse, Excuse::Recorded { since, is_conflict }
+                    if it.is_conflict == is_conflict && it.shown_at >= since)
+            };
             it.token.is_none_or(|it| it == token)
-                && it.is_conflict == is_conflict
-                && it.shown_at >= since
                 && it.writes != Some(0)
+                && excuses.iter().any(fits)
         });
         let Some(record) = found else { return false };
         record.writes = record.writes.map(|it| it - 1);

@@ -224,7 +224,7 @@ impl World {
         lost.sort_by_key(|(it, .., excuses)| (excuses.len(), it.write.sent));
         let mut records = ledger.records.clone();
         lost.iter().try_for_each(|(it, token, keys, excuses)| {
-            check(excuses.iter().any(|it| records.redeem(*token, *it)), || {
+            check(records.redeem(*token, excuses), || {
                 let words = it.write.describe_loss(excuses, keys);
                 let (standing, count) = (it.standing, lost.len());
                 format!("{standing:?}, one of {count}: {words}")
