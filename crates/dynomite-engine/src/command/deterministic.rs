@@ -53,6 +53,22 @@ pub(crate) fn rewrite(
     }
 }
 
+/// Like [`rewrite`], for a RESP-encoded request.
+pub(crate) fn rewrite_encoded(
+    payload: &[u8],
+    now: Now,
+    streams: &mut StreamClock,
+) -> Option<Bytes> {
+    let parsed = RequestParser::default().parse(&mut BytesMut::from(payload), &Limits::ANY_SIZE);
+    let request = parsed.ok()??;
+    let rewritten = rewrite(&lowercase_name(&request), &request, now, streams)?;
+    Some(rewritten.raw().clone())
+}
+
+fn lowercase_name(request: &Request) -> String {
+    String::from_utf8_lossy(request.arg(0)).to_ascii_lowercase()
+}
+
 /// Parses a RESP-encoded request if its command is in `names`. Returns `None` for other requests,
 /// without copying them.
 pub(crate) fn parse_if_named(payload: &[u8], names: &[&str], limits: &Limits) -> Option<Request> {
@@ -69,8 +85,12 @@ pub(crate) fn parse_if_named(payload: &[u8], names: &[&str], limits: &Limits) ->
 /// Rewrites a request's relative TTL to an absolute expiry time. Returns `None` if the request has
 /// no relative TTL.
 pub(crate) fn absolute_times(request: &Request, now: Now) -> Option<Request> {
-    let name = String::from_utf8_lossy(request.arg(0)).to_ascii_lowercase();
-    rewrite(&name, request, now, &mut StreamClock::default())
+    rewrite(
+        &lowercase_name(request),
+        request,
+        now,
+        &mut StreamClock::default(),
+    )
 }
 
 /// The Unix time in milliseconds that is `amount` units from now.

@@ -25,7 +25,7 @@ use smallvec::SmallVec;
 
 pub(crate) use self::catalog::{Catalog, StoreAbility, name_of};
 pub(crate) use self::deterministic::{
-    StreamClock, absolute_times, parse_if_named, rewrite, without_pxat,
+    StreamClock, absolute_times, parse_if_named, rewrite, rewrite_encoded, without_pxat,
 };
 pub(crate) use self::effect_keys::{KEYLESS_EFFECTS, without_sources};
 pub use self::greeting::Greeting;

@@ -206,6 +206,12 @@ impl Jobs {
         }
     }
 
+    pub(crate) fn replace_payload(&mut self, id: PartId, payload: Bytes) {
+        if let Some(part) = self.part_mut(id) {
+            part.payload = payload;
+        }
+    }
+
     pub(crate) fn ask_for_effects(&mut self, id: PartId) {
         if let Some(part) = self.part_mut(id) {
             part.needs_effects = true;

@@ -46,7 +46,7 @@ use self::lanes::{Lanes, Waiting, Way};
 use self::ordered::{Handling, MoveSupport, OrderEvent, OrderView, Ordered, ReplicaIo};
 use self::remote::{Remote, note_outcome};
 use crate::answer::Merge;
-use crate::command::{Access, Command, StreamClock, rewrite};
+use crate::command::{Access, Command, StreamClock, rewrite, rewrite_encoded};
 use crate::error_text;
 #[cfg(any(test, feature = "mutations"))]
 use crate::interface::Protection;
@@ -298,9 +298,25 @@ impl Replication {
         if let Some(returned) = self.ordered.take_reply(cx, from, reply, holding) {
             self.remote.note_returned(&returned);
             for part in returned {
+                self.make_returned_deterministic(cx, part);
                 self.distribute(cx, part);
             }
             self.review_order(cx);
+        }
+    }
+
+    /// Rewrites a write that was meant for a leader, and that several stores must now execute
+    /// themselves. See [`Self::made_deterministic`].
+    fn make_returned_deterministic(&mut self, cx: &mut Context<'_>, id: PartId) {
+        let applies = |it: &&JobPart| {
+            cx.settings.deterministic_writes
+                && it.question.access == Access::Write
+                && it.targets.len() > 1
+        };
+        if let Some(part) = cx.jobs.part(id).filter(applies)
+            && let Some(payload) = rewrite_encoded(&part.payload, cx.now, &mut self.stream_clock)
+        {
+            cx.jobs.replace_payload(id, payload);
         }
     }
 

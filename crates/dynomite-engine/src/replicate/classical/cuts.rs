@@ -106,6 +106,12 @@ impl Classical {
         let outcome = cut.ok_or(CutRefused::Store).map(|cut| {
             let mut received = self.received(now);
             received.position = Some(cut.position);
+            // Held writes reach this store only when leader-based replication has ended, so the copy
+            // does not contain them.
+            for tag in self.held.iter().filter_map(|it| it.tag) {
+                let source = received.source_mut(self.numbers.name(tag.source));
+                source.lost(tag.number);
+            }
             Box::new(Cut {
                 replication_id: cut.replication_id,
                 offset: cut.offset,
