@@ -148,7 +148,8 @@ impl Counted {
         }
         let in_use: Vec<Racks> = in_use.into_iter().map(<[String]>::to_vec).collect();
         let present = present(cluster, ring, &held);
-        let is_known = !unheard && !ring.all().any(|node| may_return(cluster, node, &present));
+        let mut nodes = ring.nodes.iter().chain(ring.leaving_with_returning());
+        let is_known = !unheard && !nodes.any(|node| may_return(cluster, node, &present));
         let is_settled = in_use.len() == 1 && held.iter().all(|list| *list == present);
         let may_change = is_known && is_settled;
         let next = may_change.then(|| next(cluster, ring, &present)).flatten();
@@ -205,11 +206,12 @@ impl Counted {
 
 /// Whether a node is down, and has a list of voting racks saved on its volume. The node may restart
 /// while the operator is down, and use that old list. So the other nodes' list must not get more
-/// than one change ahead of it.
+/// than one change ahead of it. A node of a removed rack counts only while nothing keeps its pod
+/// from starting, because a lost zone must not block its own removal.
 fn may_return(cluster: &Cluster, node: &Node<'_>, present: &[String]) -> bool {
-    let is_declared = cluster.rack_spec(&node.rack.name).is_some();
+    let is_expected = cluster.rack_spec(&node.rack.name).is_some() || node.is_on_its_way();
     let is_away = node.report.is_err() && !node.pod.is_some_and(may_run);
-    is_away && has_volume(node) && is_declared && present.contains(&node.rack.name)
+    is_away && has_volume(node) && is_expected && present.contains(&node.rack.name)
 }
 
 /// The list of voting racks that all nodes must have before the next change. If the nodes have two

@@ -1,6 +1,7 @@
 //! Classifies the replicas of a token that has a leader as in sync, behind, cut off or in doubt, by
 //! their engines' reports. If several replicas claim to lead, the others are judged against the
 //! *best* leader. That is the leader with a majority, or else the leader with the newest data.
+//! If there is no leader because most voters need a full copy, the best log stands in for it.
 //!
 //! The rules are:
 //!
@@ -90,10 +91,27 @@ impl<'n> Member<'n> {
         bases.is_some_and(|(own, other)| own.base != other.base)
     }
 
+    /// The racks that vote, according to this engine. An empty list means that every rack votes.
+    fn voters(&self) -> &[String] {
+        self.engine.quorum_racks.as_deref().unwrap_or_default()
+    }
+
     /// Whether this replica belongs to a voting rack, but may not vote yet.
     fn awaits_admission(&self) -> bool {
-        let racks = self.engine.quorum_racks.as_deref().unwrap_or_default();
+        let racks = self.voters();
         !self.facts.admitted && (racks.is_empty() || racks.iter().any(|rack| rack == self.rack))
+    }
+
+    /// Whether this replica has a log, but no leader can be elected until a voter has copied that
+    /// log, because most voters need a full copy. All voters must have reported, because a missing
+    /// voter may have a better log.
+    fn must_be_copied(&self, members: &[Self]) -> bool {
+        let of_rack = |rack: &String| members.iter().find(|it| it.rack == rack);
+        let voters: Option<Vec<_>> = self.voters().iter().map(of_rack).collect();
+        let is_stuck = |voters: Vec<&Self>| {
+            2 * voters.iter().filter(|it| it.facts.needs_copy).count() > voters.len()
+        };
+        self.facts.position.is_some() && !self.facts.needs_copy && voters.is_some_and(is_stuck)
     }
 
     /// Whether the engine's report on replication is up to date. That normally needs the engine
@@ -167,8 +185,9 @@ impl<'n> Member<'n> {
         }
         // Do not report the replica as cut off if the leader has diverged from another leader and
         // has no majority. Only a full copy can reconcile diverged leaders, and the operator starts
-        // no copy while a node is cut off.
-        if self.serves && (leader.facts.majority || !leader.facts.apart) {
+        // no copy while a node is cut off. The same applies if `leader` only stands in for a leader.
+        let can_be_followed = leader.facts.role == OrderRole::Leader && !leader.facts.apart;
+        if self.serves && (leader.facts.majority || can_be_followed) {
             Standing::CutOff(leader.name.to_owned())
         } else {
             Standing::Unsure
@@ -199,9 +218,11 @@ pub(super) fn judge<'n, 'a: 'n>(
             .map(|it| it.judge_as_follower_of_home(is_reached));
         return Some(with_outvoted(&members, judged.collect()));
     }
+    let leads = |it: &Member<'_>| it.facts.role == OrderRole::Leader;
+    let has_leader = members.iter().any(leads);
     let leaders = members
         .iter()
-        .filter(|it| it.facts.role == OrderRole::Leader);
+        .filter(|it| leads(it) || !has_leader && it.must_be_copied(&members));
     let best = leaders.max_by_key(|it| {
         // Compare `last` too, because a leader may not know yet that its entries have committed.
         let entries = (it.position.elected, it.position.committed, it.position.last);
