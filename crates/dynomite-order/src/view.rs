@@ -284,7 +284,13 @@ impl View<'_> {
     pub(crate) fn is_followed_by_majority(&self) -> bool {
         self.role.elected_leader().is_some_and(|leader| {
             self.group.is_majority(|peer| {
-                peer.follows(leader.term()) && peer.counts(self.history()) && !peer.hangs()
+                // A follower joins only after it has saved its Raft state, so a volume that has
+                // stalled keeps it from confirming anything.
+                let may_join = || peer.missing_ticks().is_none();
+                peer.follows(leader.term())
+                    && peer.counts(self.history())
+                    && !peer.hangs()
+                    && (leader.progress(peer.id()).is_some() || may_join())
             })
         })
     }

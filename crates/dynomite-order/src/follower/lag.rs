@@ -28,9 +28,9 @@ pub(crate) struct Lag {
     /// For how many ticks the replica has been unable to follow a leader, since it was last in sync
     /// with an elected leader.
     gap_ticks: u32,
-    /// The term of a leader that has found this replica's uncommitted entries too large to undo by
-    /// sending values.
-    unrepairable: Option<Term>,
+    /// The term of a leader that cannot undo this replica's uncommitted entries by sending values,
+    /// and whether that leader has merged their writes.
+    unrepairable: Option<(Term, bool)>,
     /// The last of this replica's uncommitted entries whose writes a leader has replayed into its
     /// own log. It is set if only a full copy can undo those entries in this store.
     merged: Option<EntryId>,
@@ -70,19 +70,24 @@ impl Lag {
     }
 
     pub(crate) fn give_up_repair(&mut self, term: Term) {
-        self.unrepairable = Some(term);
+        self.unrepairable = Some((term, false));
     }
 
-    pub(crate) fn note_merge(&mut self, last: EntryId) {
-        self.merged = Some(last);
+    /// Like [`Self::give_up_repair`], if the leader has merged the writes up to the entry `last`.
+    pub(crate) fn give_up_repair_after_merge(&mut self, term: Term, last: EntryId) {
+        (self.unrepairable, self.merged) = (Some((term, true)), Some(last));
     }
 
     pub(crate) fn merged(&self) -> Option<EntryId> {
         self.merged
     }
 
-    pub(crate) fn is_repairable_in(&self, term: Term) -> bool {
-        self.unrepairable != Some(term)
+    /// Whether this replica, whose log ends at `last`, should try to join the leader of `term`. It
+    /// joins again after a failed repair only if that leader can merge the writes made since.
+    pub(crate) fn may_join(&self, term: Term, last: EntryId) -> bool {
+        self.unrepairable.is_none_or(|(refused, has_merged)| {
+            refused != term || has_merged && self.merged != Some(last)
+        })
     }
 
     pub(crate) fn note_in_sync(&mut self, at: Duration) {

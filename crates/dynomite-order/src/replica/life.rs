@@ -34,11 +34,14 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         // When writes start to need a quorum, record a possible loss if a peer is cut off. That
         // peer may have accepted `DC_ONE` writes, and from now on no replica would record their
         // loss if it exits.
-        let mut peers = self.group.peers();
-        if config.writes_at_quorum
-            && !old.writes_at_quorum
-            && peers.any(|it| merging::run_that_is_alone(it).is_some())
-        {
+        let is_cut_off = |it: &Peer| {
+            // A partition that has just healed delivers old heartbeats, even from a peer that has
+            // exited since. So a recent heartbeat is not enough.
+            let is_gone =
+                it.heard().is_none() && it.last_word().is_some_and(|it| it.state.is_active());
+            is_gone || merging::run_that_is_alone(it).is_some()
+        };
+        if config.writes_at_quorum && !old.writes_at_quorum && self.group.peers().any(is_cut_off) {
             self.note_loss(LossCause::GivenUp, 0);
         }
         if old.serves != config.serves {

@@ -307,11 +307,12 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             tracing::info!(
                 "an uncommitted change of an index cannot be undone: the store needs a copy"
             );
-            self.lag.give_up_repair(follower.term());
             // Record that the leader has merged this replica's writes, unless its log is closed for
             // a planned change of home. Such a leader merges nothing.
-            if follower.term().heir().is_none() {
-                self.lag.note_merge(log.position().entry());
+            let (term, last) = (follower.term(), log.position().entry());
+            match term.heir() {
+                None => self.lag.give_up_repair_after_merge(term, last),
+                Some(_) => self.lag.give_up_repair(term),
             }
             self.must_review = true;
             return;

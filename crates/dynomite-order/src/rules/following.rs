@@ -96,11 +96,12 @@ fn relation(view: &View, log: &Log, leader: &Status, term: Term, at: &OrderPosit
         && own.history != 0
         && leader.first == LogIndex::ZERO
         && log.first() == LogIndex::ZERO;
+    let has_unmerged_writes = log.unconfirmed() > 0 && view.lag.merged() != Some(own.entry());
     if has_common && outranks && (is_related || majority) {
         Relation::Joinable
     } else if at.history == own.history && !outranks || has_common && is_related || will_join {
         Relation::Superseded
-    } else if majority || at.history == own.history && own.history != 0 && log.unconfirmed() == 0 {
+    } else if majority || at.history == own.history && own.history != 0 && !has_unmerged_writes {
         Relation::TooFar
     } else {
         Relation::Apart
@@ -115,7 +116,7 @@ pub(crate) fn common_entry(view: &View, leader: &Status) -> Option<EntryId> {
     // Compare the cluster ids (`history`) too. Entry 0 matches in the logs of all clusters,
     // although each begins with different data.
     let is_same = leader.position?.history == log.history() || log.committed() == LogIndex::ZERO;
-    (is_same && view.lag.is_repairable_in(term)).then_some(common)
+    (is_same && view.lag.may_join(term, log.position().entry())).then_some(common)
 }
 
 /// Whether this replica needs a full copy, because neither the leader's log nor any peer's log

@@ -62,7 +62,7 @@ pub(crate) fn lender(view: &View) -> Option<NodeId> {
             && it.state.is_active()
             && it.state.store.fit
             && it.state.leads().is_none()
-            && view.lag.is_repairable_in(it.state.promised)
+            && view.lag.may_join(it.state.promised, log.position().entry())
             && shared_with(log, it, it.first).is_some()
             && !is_stranded(view, it)
     });
