@@ -22,6 +22,9 @@ spec:
     - name: dc1-a
     - name: dc1-b
     - name: dc1-c
+  consistency:
+    read: DC_QUORUM
+    write: DC_QUORUM
   store:
     image: docker.io/valkey/valkey:8.1
   storage:
