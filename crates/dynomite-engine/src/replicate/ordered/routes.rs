@@ -61,6 +61,8 @@ struct Route {
     requests: VecDeque<Submitted>,
     bytes: usize,
     target: Option<LinkId>,
+    /// The replica that was last chosen as the target, even if its connection has closed since.
+    chosen: Option<LinkId>,
     /// Whether a failover is pending. The target gets no more requests, but may still answer the
     /// writes that cannot be resent.
     is_leaving: bool,
@@ -69,6 +71,8 @@ struct Route {
     /// Requests up to this id were sent to an earlier target, which may have forwarded them to a
     /// leader or may still do so.
     in_doubt: u64,
+    /// Like `in_doubt`, without the requests that were only resent to the same replica.
+    failed_over: u64,
     /// Since when the coordinator has been waiting for an answer from the target.
     since: Duration,
     /// The replicas that were unresponsive or have refused a request, and when.
@@ -211,7 +215,7 @@ impl Routes {
                     continue;
                 }
                 if !route.has_left_order(cx, own, token) {
-                    route.in_doubt = route.in_doubt.max(route.sent);
+                    route.note_doubt(best);
                 }
                 route.turn_to(cx, best);
             }
@@ -236,7 +240,7 @@ impl Routes {
                 it.is_bound = if operation.local {
                     operation.write
                 } else {
-                    operation.is_write_at_one() && operation.id <= route.in_doubt
+                    operation.is_write_at_one() && operation.id <= route.failed_over
                 };
                 it.operation.clone()
             });
@@ -296,11 +300,11 @@ impl Routes {
             // leaders. Other replicas may have switched already, and would never execute a
             // leaderless write.
             Reply::Returned(_) if now.saturating_sub(route.since) < fallback_timeout(cx.view()) => {
-                route.give_up_bound_writes(cx);
+                route.give_up_bound_writes(cx, false);
                 route.sent = 0;
             }
             Reply::Returned(after) => {
-                route.give_up_bound_writes(cx);
+                route.give_up_bound_writes(cx, false);
                 let executed = route
                     .requests
                     .partition_point(|it| it.operation.id <= after);
@@ -439,13 +443,24 @@ impl Route {
         self.is_leaving
     }
 
-    fn give_up_bound_writes(&mut self, cx: &mut Context<'_>) {
+    /// Records that the requests that were sent may have been executed, before they go to `next`.
+    fn note_doubt(&mut self, next: Option<LinkId>) {
+        self.in_doubt = self.in_doubt.max(self.sent);
+        if next != self.chosen {
+            self.failed_over = self.failed_over.max(self.sent);
+        }
+    }
+
+    /// Fails the writes that cannot be resent. A local write cannot even be resent to the same
+    /// replica, because that replica would not detect the duplicate.
+    fn give_up_bound_writes(&mut self, cx: &mut Context<'_>, is_other_replica: bool) {
         self.requests.retain(|it| {
-            if it.is_bound {
+            let fails = it.is_bound && (is_other_replica || it.operation.local);
+            if fails {
                 self.bytes -= it.operation.payload.len();
                 cx.fail_part(it.part, error_text::UNKNOWN_OUTCOME);
             }
-            !it.is_bound
+            !fails
         });
     }
 
@@ -467,7 +482,8 @@ impl Route {
         while let Some(old) = self.pop_if(|it| cx.jobs.get(it.part.job).is_none_or(is_old)) {
             cx.fail_part(old.part, error_text::UNKNOWN_OUTCOME);
         }
-        self.give_up_bound_writes(cx);
+        let is_other = std::mem::replace(&mut self.chosen, target) != target;
+        self.give_up_bound_writes(cx, is_other);
         let sent = self.sent;
         for request in self
             .requests
