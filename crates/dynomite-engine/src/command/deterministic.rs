@@ -12,6 +12,11 @@ use dynomite_protocol::resp::{Request, RequestParser};
 
 use crate::interface::Now;
 
+/// The commands that [`rewrite`] may change.
+const REWRITTEN: &[&str] = &[
+    "expire", "pexpire", "setex", "psetex", "set", "getex", "restore", "xadd",
+];
+
 /// The last id that this node has generated for an `XADD`. It is kept so that the node's ids always
 /// increase.
 #[derive(Debug, Default)]
@@ -59,8 +64,7 @@ pub(crate) fn rewrite_encoded(
     now: Now,
     streams: &mut StreamClock,
 ) -> Option<Bytes> {
-    let parsed = RequestParser::default().parse(&mut BytesMut::from(payload), &Limits::ANY_SIZE);
-    let request = parsed.ok()??;
+    let request = parse_if_named(payload, REWRITTEN, &Limits::ANY_SIZE)?;
     let rewritten = rewrite(&lowercase_name(&request), &request, now, streams)?;
     Some(rewritten.raw().clone())
 }
