@@ -68,10 +68,10 @@ fn ranked<'r, 'a>(
         .filter(|other| !is_renewed || is_reference(other))
         .copied()
         .collect();
-    let mut racks: Vec<&str> = ring.nodes.iter().map(|n| n.rack.name.as_str()).collect();
+    let mut racks: Vec<&str> = ring.all().map(|n| n.rack.name.as_str()).collect();
     racks.sort_unstable();
     racks.dedup();
-    let place = |name: &str| racks.iter().position(|rack| *rack == name).unwrap_or(0);
+    let place = |name: &str| racks.partition_point(|rack| *rack < name);
     let own = place(&node.rack.name);
     donors.sort_by_key(|other| {
         let is_poor = ring.sync.is_poor_donor(&other.name)
