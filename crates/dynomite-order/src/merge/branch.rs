@@ -85,7 +85,8 @@ impl Batch {
     }
 
     /// Returns a function that tests the keys of one replicated command. The function returns true
-    /// if a client's request has caused the command, and false for an expiry or an eviction.
+    /// if a client's request has caused the command, and false for an expiry, an eviction, or a
+    /// complete value that an earlier merge has restored.
     pub(super) fn write_test(&self) -> impl Fn(&[Bytes]) -> bool + use<> {
         let named = self
             .executions
@@ -93,7 +94,11 @@ impl Batch {
             .flat_map(|it| it.keys.iter().flatten());
         let named: BTreeSet<_> = named.copied().collect();
         let is_any = self.is_repetition || self.writes.is_none() || named.contains(&KeyHash::NONE);
-        move |keys| is_any || keys.iter().any(|it| named.contains(&KeyHash::of(it)))
+        let restored = BTreeSet::from_iter(self.source.restored.clone());
+        move |keys| {
+            (is_any || keys.iter().any(|it| named.contains(&KeyHash::of(it))))
+                && !keys.iter().any(|it| restored.contains(it))
+        }
     }
 
     /// Returns the entry's replicated commands, split into atomic units.

@@ -38,6 +38,9 @@ pub(super) struct Comparison {
     pub changed: BTreeSet<Bytes>,
     /// The keys that an earlier merge has already set to the joining replica's values.
     pub replaced: BTreeSet<Bytes>,
+    /// The keys whose complete values the leader has from an earlier merge, each with the index of
+    /// the joining replica's last entry that the value includes.
+    pub restored: BTreeMap<Bytes, usize>,
 }
 
 /// What the leader knows, besides its log, when it merges a joining replica's writes after a
@@ -83,7 +86,7 @@ impl Comparison {
         let (mut changed, mut replaced, mut shared) =
             (BTreeSet::new(), BTreeSet::new(), BTreeMap::new());
         let (mut with_shared, mut own, mut untraced) = (Vec::new(), Vec::new(), Vec::new());
-        let mut plain = Vec::new();
+        let (mut plain, mut restored) = (Vec::new(), BTreeMap::new());
         // Skip the entries that repair a follower after a rejected command, because they only
         // repeat existing values.
         let is_restatement = |it: &Entry| it.repairs().is_some_and(|it| it.after < it.last);
@@ -95,6 +98,7 @@ impl Comparison {
             let mut batch = Batch::of(entry, false);
             if let Some(&at) = sources.get(&batch.source.entry) {
                 note_repetition(&mut batch, &mut theirs[at], &mut changed, &mut replaced);
+                restored.extend(batch.source.restored.iter().map(|it| (it.clone(), at)));
             } else if is_untraced_merge(&batch, suffix, &last_ids, hints) {
                 untraced.push(entry);
                 continue;
@@ -127,6 +131,7 @@ impl Comparison {
             shared,
             changed,
             replaced,
+            restored,
         };
         let untraced =
             both.match_untraced(untraced.iter().flat_map(|it| format.units(&it.effects)));

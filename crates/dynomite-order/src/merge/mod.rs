@@ -246,7 +246,7 @@ fn carry_out(
     mut values: BTreeMap<Bytes, Vec<Unit>>,
 ) -> Merge {
     let mut merge = Merge {
-        lost_writes: decision.overruled.len() as u64,
+        lost_writes: (decision.overruled.len() + writes_in_lost_values(&both, &decision)) as u64,
         ..Merge::default()
     };
     let mut lost_keys: BTreeSet<_> = decision.overruled.into_iter().flatten().collect();
@@ -302,6 +302,36 @@ fn carry_out(
     }
     merge.lost_keys = lost_keys.len() as u64;
     merge
+}
+
+/// Counts the writes that an earlier merge has replaced with a key's complete value, if that value
+/// is now lost and the leader does not have those writes in another form.
+fn writes_in_lost_values(both: &Comparison, decision: &Decision) -> usize {
+    let batches = &both.theirs.batches;
+    let restored: BTreeSet<_> = batches.iter().flat_map(|it| &it.source.restored).collect();
+    let effects = both.theirs.effects.iter().zip(&decision.fates);
+    let lost = effects.filter(|it| *it.1 == Fate::Lost);
+    let lost = lost.flat_map(|it| &it.0.written);
+    let lost: BTreeSet<_> = lost.filter(|it| restored.contains(it)).collect();
+    let is_theirs = |it: &&Execution| {
+        both.shared
+            .get(&it.request)
+            .is_none_or(|it| it.is_told_there)
+    };
+    let count = |(at, batch): (usize, &Batch)| {
+        let is_missing = |key: &&Bytes| {
+            (!batch.is_on_both_sides || both.replaced.contains(*key))
+                && both.restored.get(*key) < Some(&at)
+        };
+        let keys = batch.source.replaced.iter().filter(|it| lost.contains(it));
+        let keys = hashes_of(keys.filter(is_missing));
+        let writes = batch.executions.iter().filter(is_theirs);
+        writes.filter(|it| it.may_name_any(&keys)).count()
+    };
+    // The entries of the replaced writes may be in the part that both logs have in common.
+    let least = lost.iter().filter(|it| !both.restored.contains_key(**it));
+    let writes: usize = batches.iter().enumerate().map(count).sum();
+    writes.max(least.count())
 }
 
 fn hashes_of<'a>(keys: impl IntoIterator<Item = &'a Bytes>) -> BTreeSet<KeyHash> {

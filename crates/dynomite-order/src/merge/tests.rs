@@ -346,6 +346,23 @@ fn a_merge_that_ends_before_a_value_is_completed_by_the_next() {
 }
 
 #[test]
+fn a_lost_value_counts_as_the_writes_that_only_it_has() {
+    let writes = entries("1': ADD a 5 / 2: ADD a 6 / 3: ADD a 7 / 4: ADD a 8", 0);
+    let after_merge_of = |length: usize| {
+        let mut log = entries("1: ADD a 4", 1);
+        let join = offer_of(writes[..length].to_vec(), true);
+        merge_into(&COMMANDS, &mut log, join, true);
+        log.split_off(1)
+    };
+    for (mut ours, lost) in [(Vec::new(), 4), (after_merge_of(2), 2)] {
+        ours.extend(entries("9: DEL a", 2));
+        let join = offer_of(after_merge_of(4), true);
+        let merged = merge_into(&COMMANDS, &mut ours, join, true);
+        assert_eq!(merged, (String::new(), lost));
+    }
+}
+
+#[test]
 fn the_last_writes_are_left_to_their_retries_if_no_client_knows_of_them() {
     let mut join = offer_of(entries("1: INC b / 2: INC c / 3: INC a", 0), true);
     join.unanswered = vec![((1, 1), 1), ((1, 3), 1)];
