@@ -44,6 +44,9 @@ pub(crate) const RESUME_TIMEOUT_TICKS: u32 = 15 * SECOND;
 /// A replica with unreplicated `DC_ONE` writes waits this many ticks for a leader that can merge
 /// those writes into its log.
 pub(crate) const MERGE_TIMEOUT_TICKS: u32 = 60 * SECOND;
+/// A follower waits this many ticks for a replica with more of the same `DC_ONE` writes to join the
+/// leader first. The follower's own requests wait meanwhile, so this is less than their timeout.
+pub(crate) const JOIN_TURN_TIMEOUT_TICKS: u32 = 3 * SECOND;
 /// A replica that has made a full copy of an unelected leader (a leader without a majority) is
 /// missing that leader's earlier entries. It waits this many ticks for them before it may lead.
 pub(crate) const EARLIER_ENTRIES_TIMEOUT_TICKS: u32 = 5 * SECOND;

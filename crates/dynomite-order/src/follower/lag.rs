@@ -22,15 +22,21 @@ pub(crate) enum Gap {
     TooFar { apart: bool },
 }
 
+/// What a leader has done with the writes of uncommitted entries that it cannot undo.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Suffix {
+    Merged,
+    Refused,
+}
+
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Lag {
     gap: Gap,
     /// For how many ticks the replica has been unable to follow a leader, since it was last in sync
     /// with an elected leader.
     gap_ticks: u32,
-    /// The term of a leader that cannot undo this replica's uncommitted entries by sending values,
-    /// and whether that leader has merged their writes.
-    unrepairable: Option<(Term, bool)>,
+    /// The term of a leader that cannot undo this replica's uncommitted entries by sending values.
+    unrepairable: Option<(Term, Suffix)>,
     /// The last of this replica's uncommitted entries whose writes a leader has replayed into its
     /// own log. It is set if only a full copy can undo those entries in this store.
     merged: Option<EntryId>,
@@ -70,12 +76,12 @@ impl Lag {
     }
 
     pub(crate) fn give_up_repair(&mut self, term: Term) {
-        self.unrepairable = Some((term, false));
+        self.unrepairable = Some((term, Suffix::Refused));
     }
 
     /// Like [`Self::give_up_repair`], if the leader has merged the writes up to the entry `last`.
     pub(crate) fn give_up_repair_after_merge(&mut self, term: Term, last: EntryId) {
-        (self.unrepairable, self.merged) = (Some((term, true)), Some(last));
+        (self.unrepairable, self.merged) = (Some((term, Suffix::Merged)), Some(last));
     }
 
     pub(crate) fn merged(&self) -> Option<EntryId> {
@@ -85,8 +91,8 @@ impl Lag {
     /// Whether this replica, whose log ends at `last`, should try to join the leader of `term`. It
     /// joins again after a failed repair only if that leader can merge the writes made since.
     pub(crate) fn may_join(&self, term: Term, last: EntryId) -> bool {
-        self.unrepairable.is_none_or(|(refused, has_merged)| {
-            refused != term || has_merged && self.merged != Some(last)
+        self.unrepairable.is_none_or(|(refused, suffix)| {
+            refused != term || suffix == Suffix::Merged && self.merged != Some(last)
         })
     }
 

@@ -12,6 +12,7 @@ pub(crate) use self::backfill::Backfill;
 pub(crate) use self::lag::{Gap, Lag};
 use crate::group::{Group, Peer};
 use crate::interface::{Attempt, Now, Operation, PeerId, Uptime, in_messages};
+use crate::limits::{JOIN_TURN_TIMEOUT_TICKS, TICK};
 use crate::log::Log;
 use crate::message::{Body, Join};
 use crate::output::Outbox;
@@ -50,6 +51,8 @@ pub(crate) struct Follower {
     end_after_join: Option<LogIndex>,
     /// The last entry whose confirmation the leader waits for.
     awaited: LogIndex,
+    /// Since when this replica has let another replica join the leader first.
+    yields_since: Option<Duration>,
 }
 
 impl Follower {
@@ -61,6 +64,7 @@ impl Follower {
             goal: None,
             end_after_join: None,
             awaited: LogIndex::ZERO,
+            yields_since: None,
         }
     }
 
@@ -86,6 +90,13 @@ impl Follower {
 
     pub(crate) fn must_join(&self) -> bool {
         matches!(self.stage, Stage::Preparing)
+    }
+
+    /// Delays the `Join` for another replica's, for a limited time, because that replica may be
+    /// unable to reach the leader. Returns false once that time is up.
+    pub(crate) fn yield_turn(&mut self, now: Now) -> bool {
+        let since = *self.yields_since.get_or_insert(now.since_start);
+        now.since_start < since + TICK * JOIN_TURN_TIMEOUT_TICKS
     }
 
     pub(crate) fn has_joined(&self) -> bool {

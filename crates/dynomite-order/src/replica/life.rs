@@ -34,14 +34,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         // When writes start to need a quorum, record a possible loss if a peer is cut off. That
         // peer may have accepted `DC_ONE` writes, and from now on no replica would record their
         // loss if it exits.
-        let is_cut_off = |it: &Peer| {
-            // A partition that has just healed delivers old heartbeats, even from a peer that has
-            // exited since. So a recent heartbeat is not enough.
-            let is_gone =
-                it.heard().is_none() && it.last_word().is_some_and(|it| it.state.is_active());
-            is_gone || merging::run_that_is_alone(it).is_some()
-        };
-        if config.writes_at_quorum && !old.writes_at_quorum && self.group.peers().any(is_cut_off) {
+        let needs_quorum = config.writes_at_quorum && !old.writes_at_quorum;
+        if needs_quorum && self.group.peers().any(merging::is_cut_off) {
             self.note_loss(LossCause::GivenUp, 0);
         }
         if old.serves != config.serves {
@@ -245,9 +239,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
     }
 
     /// Records a possible loss, because another node copies this store although this replica has
-    /// left leader-based replication without a majority. Such a replica is copied only if the
-    /// replicas with later commits have lost their data, and no election will follow that could
-    /// record the loss.
+    /// left leader-based replication without a majority. Other replicas may have had later commits,
+    /// and no election will follow that could record their loss. If they had none, the record is a
+    /// false alarm.
     pub fn note_copy_after_lone_end(&mut self) {
         tracing::warn!("this store is copied, but may lack the last writes of its former leader");
         self.note_loss(LossCause::GivenUp, 0);

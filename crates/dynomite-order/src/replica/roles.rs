@@ -244,6 +244,13 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         };
         let takes_entries = status.is_some_and(|it| it.merges_entries)
             && self.protections.has(Protection::WholeSuffix);
+        let is_second = |log| merging::has_longer_suffix(&view, log, common.number);
+        if self.life.log().is_some_and(is_second)
+            && let Role::Follower(follower) = &mut self.role
+            && follower.yield_turn(self.now)
+        {
+            return;
+        }
         let attempt = Attempt(self.incarnation.unique());
         // Send a heartbeat first: the leader keeps a session only with a replica whose heartbeat
         // says that it follows.

@@ -14,7 +14,7 @@ use crate::group::Peer;
 use crate::interface::{NodeId, Now, Protection, Uptime};
 use crate::leader::Leader;
 use crate::limits::{MERGE_TIMEOUT_TICKS, STALL_TIMEOUT_TICKS, TICK};
-use crate::log::{Log, Span, last_shared};
+use crate::log::{Entry, Log, Span, last_shared};
 use crate::message::Status;
 use crate::view::View;
 
@@ -90,6 +90,21 @@ pub(crate) fn loan<'a>(view: &View<'a>) -> Option<(&'a Peer, Span)> {
             };
             (!span.is_empty()).then_some((peer, span))
         })
+}
+
+/// Whether a reachable peer has this replica's `DC_ONE` writes after `common`, and later entries
+/// too. That peer should join the leader first. Its later entries may have requests that the leader
+/// has executed as well, and the leader would otherwise take those for conflicting writes.
+pub(crate) fn has_longer_suffix(view: &View, log: &Log, common: LogIndex) -> bool {
+    let own = log.position();
+    // The leader that wrote the last entry may have written more since its last heartbeat.
+    let is_longer = |it: &Status| {
+        it.state.leads() == Some(own.term)
+            || it.position.is_some_and(|at| at.last > own.last)
+                && shared_with(log, it, LogIndex::ZERO) == Some(own.last)
+    };
+    let mut statuses = view.group.peers().filter_map(Peer::heard);
+    common < own.last && statuses.any(is_longer) && log.after(common).any(Entry::is_at_one)
 }
 
 /// Returns the last entry of this log that does not exist only here. It is committed, or the leader
@@ -197,6 +212,14 @@ pub(crate) fn has_ended_alone(now: Now, log: Option<&Log>, peer: &Peer, status: 
 pub(crate) fn run_that_is_alone(peer: &Peer) -> Option<NodeId> {
     let last = peer.last_word().filter(|it| it.state.is_active())?;
     (peer.silent_ticks() >= STALL_TIMEOUT_TICKS).then_some(last.state.id)
+}
+
+/// Whether this peer was serving, and is now unreachable or has been silent for a second. Silence
+/// alone does not show a partition that has just healed, because it delivers old heartbeats, even
+/// from a peer that has exited since.
+pub(crate) fn is_cut_off(peer: &Peer) -> bool {
+    let has_served = peer.last_word().is_some_and(|it| it.state.is_active());
+    has_served && peer.heard().is_none() || run_that_is_alone(peer).is_some()
 }
 
 /// Whether different entries have committed in place of a stopped peer's last entries. That peer
