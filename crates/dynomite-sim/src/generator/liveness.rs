@@ -10,7 +10,7 @@ use super::actor::{Actor, follow_advice};
 use crate::federation::Federation;
 use crate::history::check;
 use crate::ring::{Freeze, Node, Operation};
-use crate::store::SEQUENCE_PREFIX;
+use crate::store::{FAULTY_KEY, SEQUENCE_PREFIX};
 use crate::time::ms;
 use crate::world::World;
 
@@ -93,6 +93,18 @@ fn minority(actor: &mut Actor, home: usize, choice: usize) -> Vec<usize> {
     let broken = nodes.iter().filter(|(_, it)| actor.is_broken(home, *it));
     let mut racks: Vec<_> = broken.map(|(rack, _)| *rack).collect();
     racks.dedup();
+    // Heal a rack that still holds a write whose effect the followers reject. That write is a fault
+    // of the other racks, and would hit them when this rack returns.
+    let ring = &actor.all.ring;
+    let is_held = |it: &&Operation| it.reply.is_none() && it.word(1) == FAULTY_KEY;
+    for node in ring
+        .operations
+        .iter()
+        .filter(is_held)
+        .map(|it| ring.node_of(it))
+    {
+        racks.retain(|rack| !nodes.contains(&(*rack, node)));
+    }
     let first = choice.checked_rem(racks.len()).unwrap_or(0);
     racks.rotate_left(first);
     racks.truncate(spare);

@@ -51,6 +51,8 @@ struct Owed {
     write: Write,
     /// The time since which the ring must keep the write, in milliseconds.
     at: u64,
+    /// The write's standing if a replica turns out to have missed it.
+    standing: Standing,
 }
 
 /// All acknowledged writes of a run: those that the ring must keep (`owed`), and those that it may
@@ -76,7 +78,7 @@ impl Ledger {
     pub(crate) fn lack(&self, node: &Node, until: u64) -> Option<String> {
         let owed = self.owed.get(&node.token()?)?.iter();
         let mut missing = owed.filter(|it| it.at <= until && !it.write.is_in(node.keys()));
-        let Owed { write, at } = missing.next()?;
+        let Owed { write, at, .. } = missing.next()?;
         Some(format!(
             "{} acknowledged writes, the first is {} of {at} ms",
             1 + missing.count(),
@@ -84,8 +86,24 @@ impl Ledger {
         ))
     }
 
-    pub(super) fn owe(&mut self, token: Token, write: Write, at: u64) {
-        self.owed.entry(token).or_default().push(Owed { write, at });
+    pub(super) fn owe(&mut self, token: Token, write: Write, standing: Standing, at: u64) {
+        self.owed.entry(token).or_default().push(Owed {
+            write,
+            at,
+            standing,
+        });
+    }
+
+    /// Treats the writes that a node lacks like writes that it has missed in a partition.
+    fn note_missed(&mut self, node: &Node) {
+        let Some(owed) = node.token().and_then(|it| self.owed.get_mut(&it)) else {
+            return;
+        };
+        let missed = owed.extract_if(.., |it| !it.write.is_in(node.keys()));
+        self.tentative.extend(missed.map(|it| Tentative {
+            may_be_missed: true,
+            ..Tentative::new(it.write, it.standing)
+        }));
     }
 
     /// The number of acknowledged writes that the ring may still lose, for example because they
@@ -190,7 +208,7 @@ impl World {
                 may_be_missed,
                 ..Tentative::new(write, standing)
             }),
-            None => ledger.owe(token, write, self.now),
+            None => ledger.owe(token, write, Standing::Majority, self.now),
         }
     }
 
@@ -431,11 +449,18 @@ impl World {
     /// an engine knows when its store lags, so its replies are checked instead.
     fn check_reader(&mut self, index: usize) {
         let (node, ledger) = (&self.ring.nodes[index], &mut self.oracle.ledger);
-        // Skip the nodes that are allowed to be missing writes. A node that was cut off misses
-        // writes until it warms up again; see `check_in_sync`. So does a node that has restarted
-        // with its own data; see "In a classical ring" in `docs/reference/restarts.md`.
-        if !node.reads() || self.config.misses_writes || node.disk.record.rejoined.is_some() {
+        let has_rejoined = node.disk.record.rejoined.is_some();
+        // A node that was cut off misses writes until it warms up again; see `check_in_sync`.
+        if !node.reads() || self.config.misses_writes && !has_rejoined {
             ledger.readers.remove(&index);
+            return;
+        }
+        // A node that has restarted with its own data lacks the writes from its downtime, and so do
+        // its copies; see "In a classical ring" in `docs/reference/restarts.md`.
+        if has_rejoined {
+            if ledger.readers.insert(index) {
+                ledger.note_missed(node);
+            }
             return;
         }
         let is_due = ledger.readers.insert(index) || self.now.is_multiple_of(CHECK_INTERVAL_MS);

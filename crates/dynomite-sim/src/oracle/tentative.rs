@@ -104,10 +104,6 @@ impl World {
                 && it.standing != Standing::GivenUp
                 && serving.clone().any(|node| node.terminating.is_none())
                 && serving.clone().all(|node| has_it(&node));
-            if let Some(token) = token.filter(|_| has_spread) {
-                ledger.owe(token, it.write, self.now);
-                continue;
-            }
             // Check whether the write has reached a majority. Count only racks that are in the
             // quorum, and require at least one rack that stays in the spec.
             let counts = |node: &&Node| !node.is_removed();
@@ -117,6 +113,14 @@ impl World {
                 && holders.any(|node| declared.contains(&node.name))
             {
                 it.standing = Standing::Majority;
+            }
+            if let Some(token) = token.filter(|_| has_spread) {
+                let standing = match it.standing {
+                    Standing::Minority => Standing::Minority,
+                    _ => Standing::Majority,
+                };
+                ledger.owe(token, it.write, standing, self.now);
+                continue;
             }
             ledger.tentative.push(it);
         }
