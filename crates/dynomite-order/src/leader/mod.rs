@@ -78,7 +78,8 @@ pub(crate) struct Leader {
     /// The leader's `age` when it last asked a follower for old entries. It needs them to check the
     /// writes from the other side of a partition for conflicts.
     borrowed_at: Option<u32>,
-    /// The entry that must commit before the latest membership change is safe.
+    /// The entry that must commit before the latest membership change is safe. As in Raft, it is at
+    /// least the first entry of this term, because the change may be older than this leader.
     racks_changed_at: LogIndex,
 }
 
@@ -111,6 +112,7 @@ impl Leader {
             term,
             grace,
             start,
+            racks_changed_at: start,
             founders,
             unheard,
             unanswered: [(None, unanswered)].into(),
