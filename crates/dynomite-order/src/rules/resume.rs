@@ -6,11 +6,11 @@
 //!                        └──────────────────────────────┴─▶ Refused: the node must copy
 //! ```
 
-use dynomite_protocol::order::{Resumption, Term};
+use dynomite_protocol::order::{OrderPosition, Resumption, Term};
 
 use super::{admission, epoch, following};
 use crate::limits::{NO_MAJORITY_TIMEOUT_TICKS, RESUME_TIMEOUT_TICKS, STALL_TIMEOUT_TICKS, TICK};
-use crate::message::PeerState;
+use crate::message::{PeerState, Status};
 use crate::state::{Admission, Refusal, Resume, Role};
 use crate::store::StorePhase;
 use crate::view::View;
@@ -66,13 +66,37 @@ fn has_caught_up(view: &View) -> bool {
             // leader.
             let is_needed = view.election.ticks_leaderless() >= NO_MAJORITY_TIMEOUT_TICKS
                 && !view.group.states().any(PeerState::has_majority);
+            let is_ahead = match leaders.peek() {
+                Some(_) => leaders.all(|(_, at)| is_behind(at, &own)),
+                None => {
+                    is_needed && epoch::mandate(view).is_some() && is_ahead_of_donors(view, &own)
+                }
+            };
             (others.count() < view.group.majority() || is_needed)
-                && leaders.peek().is_some()
-                && leaders.all(|(_, at)| at.history == own.history && at.elected < own.elected)
+                && is_ahead
                 && view.phase == StorePhase::Following
         }
         Role::Reader(reader) => own.in_sync || reader.has_waited_for_home(),
         _ => own.in_sync,
+    }
+}
+
+fn is_behind(at: &OrderPosition, own: &OrderPosition) -> bool {
+    at.history == own.history && at.elected < own.elected
+}
+
+/// Whether every replica that this node could copy has older data. Such replicas may be unable to
+/// lead, because they do not vote or have lost their logs.
+fn is_ahead_of_donors(view: &View, own: &OrderPosition) -> bool {
+    let serving = view.group.with_logs().filter(|(state, _)| !state.is_away());
+    let mut serving = serving.peekable();
+    let has_nothing = |it: &Status| it.position.is_none() && it.state.volume.files_of.is_none();
+    match serving.peek() {
+        Some(_) => serving.all(|(_, at)| is_behind(at, own)),
+        None => view
+            .group
+            .peers()
+            .all(|it| it.heard().is_some_and(has_nothing)),
     }
 }
 
