@@ -476,6 +476,8 @@ pub struct DesiredOrder {
     /// Whether the replica avoids leading. It then becomes or stays leader only if no other replica
     /// can.
     pub yields: bool,
+    /// Whether the node is shutting down, and serves only its remaining clients.
+    pub drains: bool,
     pub home: Option<DesiredHome>,
     /// Whether the node has no connections to other datacenters configured, as in a ring that was
     /// detached from its home. This only affects its error messages.
@@ -497,7 +499,7 @@ impl DesiredOrder {
     /// Parses the value of [`ORDER_HEADER`]. It is the word `one`, followed by parameters that are
     /// separated by semicolons. The parameters are `wait=<seconds>`, `volume=<bytes>` or
     /// `memory=<bytes>`, `home=<datacenter>:<epoch>[:forced]`, `local=<bytes>`, `first=<token>`,
-    /// `disk`, `archives`, `yields` and `unlinked`. Unknown parameters are ignored.
+    /// `disk`, `archives`, `yields`, `drains` and `unlinked`. Unknown parameters are ignored.
     pub fn parse(text: &str) -> Option<Self> {
         let parts = || text.split(';').map(str::trim);
         let number = |name| parts().find_map(|part| part.strip_prefix(name)?.parse().ok());
@@ -506,6 +508,7 @@ impl DesiredOrder {
             wait: number("wait=").map(Duration::from_secs),
             backlog: number("volume=").map_or(in_memory, BacklogSize::OnVolume),
             yields: parts().any(|part| part == "yields"),
+            drains: parts().any(|part| part == "drains"),
             is_unlinked: parts().any(|part| part == "unlinked"),
             is_durable: parts().any(|part| part == "disk"),
             archives: parts().any(|part| part == "archives"),
@@ -539,6 +542,7 @@ impl fmt::Display for DesiredOrder {
         f.write_str(if self.is_durable { "; disk" } else { "" })?;
         f.write_str(if self.archives { "; archives" } else { "" })?;
         f.write_str(if self.is_unlinked { "; unlinked" } else { "" })?;
+        f.write_str(if self.drains { "; drains" } else { "" })?;
         f.write_str(if self.yields { "; yields" } else { "" })
     }
 }
@@ -555,6 +559,7 @@ mod tests {
                 wait,
                 backlog,
                 yields: wait.is_some(),
+                drains: wait.is_some(),
                 is_unlinked: wait.is_none(),
                 home: None,
                 local_writes: None,

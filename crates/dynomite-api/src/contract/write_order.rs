@@ -139,6 +139,7 @@ impl NodeDesired {
                 (Some(bytes), _) => BacklogSize::OnVolume(bytes),
             },
             yields: self.log.yields,
+            drains: false,
             home: self.log.home,
             is_unlinked: self.log.home.is_some() && self.links.is_empty(),
             local_writes: self.log.local_writes,
@@ -153,6 +154,7 @@ impl NodeDesired {
     pub fn desired_order_at(&self, is_draining: bool) -> Option<DesiredOrder> {
         let mut order = self.desired_order()?;
         order.yields |= is_draining;
+        order.drains = is_draining;
         Some(order)
     }
 

@@ -79,6 +79,8 @@ pub(crate) struct Log {
     ended_ticks: u32,
     /// The index just before the first entry in memory.
     first: LogIndex,
+    /// What `first` was before any entry was compacted.
+    start: LogIndex,
     entries: VecDeque<Kept>,
     /// The last entry of each term, from the term of `first` on.
     terms: Vec<EntryId>,
@@ -110,6 +112,7 @@ impl Log {
             base: position.base,
             committed: position.committed,
             first: position.last,
+            start: position.last,
             terms: vec![position.entry()],
             first_elected: position.elected,
             first_total: LogTotals {
@@ -119,6 +122,10 @@ impl Log {
             dropped_unconfirmed: (position.last, position.unconfirmed),
             ..Self::default()
         }
+    }
+
+    pub(crate) fn start(&self) -> LogIndex {
+        self.start
     }
 
     pub(crate) fn history(&self) -> u64 {
@@ -351,10 +358,35 @@ impl Log {
     /// How many writes after `number` were acknowledged at `DC_ONE`. `number` must not be below the
     /// commit index.
     pub(crate) fn acknowledged_writes_after(&self, number: LogIndex) -> u64 {
+        self.count_writes_after(number, |it| it.acknowledged)
+    }
+
+    /// Like [`Self::acknowledged_writes_after`], with the requests at `DC_ONE` that another replica
+    /// may have answered.
+    pub(crate) fn most_writes_after(&self, number: LogIndex) -> u64 {
+        self.count_writes_after(
+            number,
+            |Kept {
+                 entry,
+                 acknowledged,
+                 ..
+             }| {
+                let is_write = entry.is_at_one() && !entry.effects.is_empty();
+                let requests = if is_write {
+                    request_ids(entry).len()
+                } else {
+                    0
+                };
+                (*acknowledged).max(requests as u64)
+            },
+        )
+    }
+
+    fn count_writes_after(&self, number: LogIndex, writes: fn(&Kept) -> u64) -> u64 {
         let (newest, count) = self.dropped_unconfirmed;
         let dropped = if newest > number { count } else { 0 };
         let kept = self.entries.range(self.index_after(number)..);
-        dropped + kept.map(|it| it.acknowledged).sum::<u64>()
+        dropped + kept.map(writes).sum::<u64>()
     }
 
     pub(crate) fn acknowledge(&mut self, number: LogIndex, writes: u64) {

@@ -449,10 +449,9 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         if status.state.is_slow() && status.state.successor != NodeId::NONE {
             self.pace.note_handover(self.now.since_start);
         }
+        let has_ended_alone = merging::has_ended_alone(&self.view(), &self.group[from], &status);
         let (peer, overrun) = (&mut self.group[from], status.state.store.overrun);
-        if merging::has_ended_alone(self.now, self.life.log(), peer, &status)
-            && let Some(last) = peer.last_word()
-        {
+        if has_ended_alone && let Some(last) = peer.last_word() {
             self.losses.note_end(self.now, last.state.id, peer.rack());
         }
         let has_restarted = peer.handle_status(self.now, self.incarnation.id(), status);

@@ -17,7 +17,7 @@ use crate::merge::Repetition;
 use crate::remote::Channel;
 use crate::request::{Situation, Submission, answers};
 use crate::rules::admission::Verdict;
-use crate::rules::{admission, durability, epoch, handover, rack_reads, receipts};
+use crate::rules::{admission, durability, epoch, handover, merging, rack_reads, receipts};
 use crate::state::Role;
 use crate::store::{Dialect as _, Failure, Requester, Store, StorePhase};
 use crate::volume::Volume;
@@ -113,6 +113,7 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         let may_execute = self.role.leader().is_some_and(|leader| {
             leader.may_execute(self.now, &self.group)
                 && !handover::awaits_older_store(&view, leader)
+                && !merging::would_strand_writes(&view)
                 && self.source.detects_duplicates()
                 && !self.could_revive_expired_data()
         });

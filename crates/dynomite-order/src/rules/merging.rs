@@ -11,7 +11,7 @@ use dynomite_protocol::order::{LogIndex, LoneWrites, LossCause, OrderPosition};
 use super::following;
 use crate::follower::Follower;
 use crate::group::Peer;
-use crate::interface::{NodeId, Now, Protection, Uptime};
+use crate::interface::{NodeId, Protection, Uptime};
 use crate::leader::Leader;
 use crate::limits::{MERGE_TIMEOUT_TICKS, STALL_TIMEOUT_TICKS, TICK};
 use crate::log::{Entry, Log, Span, last_shared};
@@ -56,9 +56,17 @@ pub(crate) fn lender(view: &View) -> Option<NodeId> {
         .is_some_and(|it| it < MERGE_TIMEOUT_TICKS)
         && view.protections.has(Protection::LentEntries)
         && log.unconfirmed() > 0;
+    // Two replicas with the same diverged entries would wait for each other, so one of them gives
+    // up.
+    let has_asked_first = |it: &Status| {
+        it.state.lender == view.id
+            && it.state.id < view.id
+            && !view.backfill.has_hope(view.group, log)
+    };
     let statuses = view.group.peers().filter_map(Peer::status);
     let mut able = statuses.filter(|it| {
         has_hope
+            && !has_asked_first(it)
             && it.state.is_active()
             && it.state.store.fit
             && it.state.leads().is_none()
@@ -109,9 +117,9 @@ pub(crate) fn has_longer_suffix(view: &View, log: &Log, common: LogIndex) -> boo
 
 /// Returns the last entry of this log that does not exist only here. It is committed, or the leader
 /// has merged it, or a peer for which `counts` holds also has it.
-fn last_shared_with(view: &View, log: &Log, counts: fn(&Status) -> bool) -> LogIndex {
-    let statuses = view.group.peers().filter_map(Peer::status);
-    let statuses = statuses.filter(|it| counts(it));
+fn last_shared_with(view: &View, log: &Log, counts: fn(&Peer) -> bool) -> LogIndex {
+    let peers = view.group.peers().filter(|it| counts(it));
+    let statuses = peers.filter_map(Peer::status);
     let shared = statuses.filter_map(|it| shared_with(log, it, LogIndex::ZERO));
     let merged = view.lag.merged().filter(|it| log.reaches(*it));
     shared
@@ -119,19 +127,45 @@ fn last_shared_with(view: &View, log: &Log, counts: fn(&Status) -> bool) -> LogI
         .fold(log.committed(), LogIndex::max)
 }
 
-pub(crate) fn lone_writes(view: &View) -> Option<LoneWrites> {
-    let log = view.life.log()?;
-    let shared = last_shared_with(view, log, |_| true);
-    let serves = |it: &Status| !it.state.is_away() && !following::needs_copy(view);
+fn has_majority(peer: &Peer) -> bool {
+    peer.status().is_some_and(|it| it.state.has_majority())
+}
+
+/// Whether this replica can leave its writes to a peer that has them. A peer that does not vote
+/// may be in a removed rack, which never passes them on.
+fn keeps_writes(peer: &Peer) -> bool {
+    peer.votes() || has_majority(peer)
+}
+
+fn could_take_writes(view: &View, peer: &Status) -> bool {
+    !peer.state.is_away() && !following::needs_copy(view)
+}
+
+fn has_taker(view: &View) -> bool {
+    let mut statuses = view.group.peers().filter_map(Peer::last_word);
     // Assume that an unknown voter could take over the writes, because a node that has just started
     // may never have reached a voter that serves.
-    let is_unknown = |it: &Peer| it.last_word().is_none();
+    statuses.any(|it| could_take_writes(view, it))
+        || view.group.voters().any(|it| it.last_word().is_none())
+}
+
+pub(crate) fn lone_writes(view: &View) -> Option<LoneWrites> {
+    let log = view.life.log()?;
+    let shared = last_shared_with(view, log, keeps_writes);
+    let mut heard = view.group.peers().filter_map(Peer::heard);
     (shared < log.last()).then(|| LoneWrites {
         count: log.acknowledged_writes_after(shared),
-        has_taker: view.group.peers().filter_map(Peer::last_word).any(serves)
-            || view.group.voters().any(is_unknown),
-        hears_taker: view.group.peers().filter_map(Peer::heard).any(serves),
+        has_taker: has_taker(view),
+        hears_taker: heard.any(|it| could_take_writes(view, it)),
     })
+}
+
+/// Whether this leader must execute no more requests, because it is shutting down and no other
+/// store works. Its writes would reach no replica.
+pub(crate) fn would_strand_writes(view: &View) -> bool {
+    view.config.desired.is_some_and(|it| it.drains)
+        && view.group.peers().len() > 0
+        && view.group.peers().all(Peer::hangs)
 }
 
 /// Whether a serving peer has writes that this replica's log does not have, or has recently become
@@ -166,7 +200,7 @@ pub(crate) fn awaits_writes(view: &View) -> bool {
     })
 }
 
-/// Whether the store has uncommitted entries that are not in the log, as after a full copy. A
+/// Whether the store has uncommitted entries that the log never had, as after a full copy. A
 /// leader with a diverging log could neither undo them, nor merge what this replica writes on top
 /// of them.
 pub(crate) fn is_unmergeable(view: &View) -> bool {
@@ -175,32 +209,40 @@ pub(crate) fn is_unmergeable(view: &View) -> bool {
     let mut statuses = view.group.peers().filter_map(Peer::last_word);
     let has_rival = statuses.any(|it| !it.state.is_away());
     view.life.log().is_some_and(|log| {
-        log.committed() < log.first() && (has_rival || !log.term_at(log.first()).is_elected())
+        log.committed() < log.start() && (has_rival || !log.term_at(log.first()).is_elected())
     })
 }
 
-/// Returns the number of acknowledged writes that are lost if this log is dropped now, with the
+/// Returns how many acknowledged writes may be lost if this log is dropped now, with the
 /// cause. No writes are lost if all replicas stop, because the restart then uses the newest files.
 pub(crate) fn loss(view: &View) -> Option<(LossCause, u64)> {
     let log = view.life.log().filter(|_| !view.life.has_ended())?;
-    let (cause, writes) = if view.lag.ticks_out_of_reach().is_some() {
-        // Count a write as safe only if a leader with a majority has it. Any other peer may have to
-        // discard these entries too, and would record only the writes that it has answered itself.
-        let last = last_shared_with(view, log, |it| it.state.has_majority());
-        (LossCause::Unmerged, log.acknowledged_writes_after(last))
+    let has_crashed = view.config.serves && !view.config.leaves;
+    // Without a majority, count a write as safe only if a leader with a majority has it. Any other
+    // peer may have to discard these entries too, or its store may have failed at the same moment.
+    let (cause, keeps): (_, fn(&Peer) -> bool) = if view.lag.ticks_out_of_reach().is_some() {
+        (LossCause::Unmerged, has_majority)
+    } else if !has_taker(view) {
+        return None;
+    } else if has_crashed && !view.has_quorum() {
+        (LossCause::Unshared, has_majority)
     } else {
-        let lone = lone_writes(view).filter(|it| it.has_taker)?;
-        (LossCause::Unshared, lone.count)
+        (LossCause::Unshared, keeps_writes)
     };
-    (writes > 0).then_some((cause, writes))
+    let shared = last_shared_with(view, log, keeps);
+    (log.acknowledged_writes_after(shared) > 0).then(|| (cause, log.most_writes_after(shared)))
 }
 
 /// Whether unreplicated writes may have been lost when a peer's previous process exited. `status`
 /// is the first heartbeat of its new process.
-pub(crate) fn has_ended_alone(now: Now, log: Option<&Log>, peer: &Peer, status: &Status) -> bool {
-    let silence = now.uptime().since(peer.status_at());
-    let had_time = silence >= TICK * STALL_TIMEOUT_TICKS + status.sent_at.since(Uptime(0));
+pub(crate) fn has_ended_alone(view: &View, peer: &Peer, status: &Status) -> bool {
+    let (now, log) = (view.now, view.life.log());
     peer.last_word().is_some_and(|last| {
+        // Measure from when the last heartbeat was sent, because a partition that heals delivers
+        // old heartbeats.
+        let age = (last.echo_of == view.id).then(|| last.round_trip(now));
+        let silence = age.unwrap_or_else(|| now.uptime().since(peer.status_at()));
+        let had_time = silence >= TICK * STALL_TIMEOUT_TICKS + status.sent_at.since(Uptime(0));
         let has_served = last.state.is_active() && (last.state.leads().is_some() || had_time);
         last.state.id != status.state.id
             && (has_served || log.is_some_and(|it| has_dropped_suffix(it, last)))

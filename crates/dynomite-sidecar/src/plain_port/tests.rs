@@ -345,7 +345,10 @@ async fn the_seeds_name_the_feed_and_the_desired_order() {
     let draining = dynomite_api::contract::NodePhase::Draining;
     node.view.send_modify(|view| view.report.phase = draining);
     let answer = node.server.admin(Admin::Seeds, HERE.parse().unwrap());
-    assert_eq!(answer.headers()["dynomite-order"], "one; wait=300; yields");
+    assert_eq!(
+        answer.headers()["dynomite-order"],
+        "one; wait=300; drains; yields"
+    );
 }
 
 #[tokio::test]

@@ -43,6 +43,7 @@ fn the_reported_silence_tells_when_the_wait_for_admission_ends() {
     let desired = Some(DesiredOrder {
         backlog: BacklogSize::Usual,
         yields: false,
+        drains: false,
         is_unlinked: false,
         wait: Some(ms(30_000)),
         home: None,

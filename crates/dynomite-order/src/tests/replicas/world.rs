@@ -32,6 +32,7 @@ const CONFIG: Config = Config {
         wait: None,
         backlog: BacklogSize::OnVolume(1 << 20),
         yields: false,
+        drains: false,
         is_unlinked: false,
         home: None,
         local_writes: None,
