@@ -378,13 +378,15 @@ impl Classical {
             let name = format!("{prefix}{:x}", identify(id));
             self.numbers.restart_account(now.since_start, &name, source);
         };
-        let (order, term) = (
-            [at.base, at.history],
-            [at.base, at.term.counter, at.term.leader],
-        );
+        // Replicas that began with different data (`base`) still have the same entries, once their
+        // log has an id. Only a shared name shows that a majority has those entries.
+        let log = if at.history == 0 { at.base } else { at.history };
+        let (order, term) = ([log], [at.base, at.term.counter, at.term.leader]);
         if ending.is_complete {
             note(Received::ENDED_ORDER, &order, at.last.0, false);
-            // Also record the entries under a name derived from the term, because release 0.5 knows
+            // A deposed leader may have ended a log of the same length with other entries.
+            note(Received::ENDED_ORDER, &[log, at.term.leader], 1, false);
+            // Also record the entries under a name derived from the base, because release 0.5 knows
             // only that name.
             note(Received::ENDED_ORDER, &term, at.last.0, false);
         } else {
