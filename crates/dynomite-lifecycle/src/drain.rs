@@ -58,6 +58,8 @@ pub(crate) struct Drain {
     /// was terminated, and not the pod. The node then starts again after the store and the engine
     /// have exited.
     back: bool,
+    /// Whether the clients have left, and the node has kept serving only to merge writes.
+    has_lingered: bool,
     /// The final checkpoint of which writes the store's files hold. It is saved after the store has
     /// exited.
     account: Option<Account>,
@@ -108,6 +110,7 @@ impl Drain {
             begun: cx.now,
             proven_since: proof.map(|it| it.since),
             back: false,
+            has_lingered: false,
             account,
             step,
         }
@@ -142,6 +145,12 @@ impl Drain {
         }
     }
 
+    /// Whether the node waits for other replicas before it stops. They may have to copy it before
+    /// they can take over its writes.
+    pub(crate) fn lingers(&self) -> bool {
+        self.has_lingered && self.proof().is_some()
+    }
+
     pub(crate) fn advance(&mut self, cx: &mut Context) -> Option<Next> {
         let may_merge = cx.engine_process.is_up() && elapsed(cx.now, self.begun) < MERGE_TIMEOUT;
         let lone = lone_writes(cx).filter(|_| may_merge);
@@ -154,10 +163,9 @@ impl Drain {
                 let may_wait = elapsed(cx.now, clients.since) < REWRITE_TIMEOUT;
                 let awaits_merge = may_merge && awaits_merge(cx);
                 let yields = may_yield(cx) && elapsed(cx.now, clients.since) < YIELD_TIMEOUT;
-                if !clients.poll(cx)
-                    || (cx.record.awaits_rewrite() && may_wait)
-                    || awaits_merge
-                    || yields
+                let is_drained = clients.poll(cx);
+                self.has_lingered |= is_drained && awaits_merge;
+                if !is_drained || (cx.record.awaits_rewrite() && may_wait) || awaits_merge || yields
                 {
                     return None;
                 }

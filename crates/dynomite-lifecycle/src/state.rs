@@ -94,6 +94,12 @@ impl State {
         matches!(self, Self::Held(hold) if hold.is_in_sync())
     }
 
+    /// Whether the store has every write of the node, and keeps getting the new ones.
+    pub(crate) fn donates(&self) -> bool {
+        let lingers = matches!(self, Self::Draining(drain) if drain.lingers());
+        self.is_open() || self.is_held_in_sync() || lingers
+    }
+
     pub(crate) fn loads_copy(&self) -> bool {
         matches!(self, Self::WarmUp(_) | Self::Loading(_))
     }

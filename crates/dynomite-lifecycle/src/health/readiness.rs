@@ -109,6 +109,9 @@ impl View<'_> {
             let release_hold = || (reason::OPENING, "the hold is being released".to_owned());
             return Err(cx.hold_why().unwrap_or_else(release_hold));
         }
+        if self.state.is_draining() {
+            return Err(not_open());
+        }
         // A node that is leaving to warm up again has an engine that refuses reads on purpose. So
         // skip the health check, and report the real reason.
         if self.state.is_open()
@@ -145,12 +148,12 @@ impl View<'_> {
     }
 
     /// Checks that the node is open, and that its store and engine are healthy (conditions 1 and 3
-    /// to 5 at the top of this file). A node that is kept out of service but still in sync passes
-    /// too, because it may act as a donor.
+    /// to 5 at the top of this file). A node that is not open passes too if it may act as a
+    /// donor.
     pub(super) fn check_healthy(&self, now: Timestamp) -> Result<(), Why> {
         let cx = self.cx;
-        if !self.state.is_open() && !self.state.is_held_in_sync() {
-            return Err((reason::OPENING, "the node is not open".to_owned()));
+        if !self.state.donates() {
+            return Err(not_open());
         }
         for process in [&cx.store_process, &cx.engine_process] {
             if !process.is_up() {
@@ -181,6 +184,10 @@ impl View<'_> {
         }
         Ok(())
     }
+}
+
+fn not_open() -> Why {
+    (reason::OPENING, "the node is not open".to_owned())
 }
 
 /// Why the node should report not ready, so that its clients move to other nodes. Each cause needs

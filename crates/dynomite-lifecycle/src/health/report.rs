@@ -282,7 +282,10 @@ impl View<'_> {
             before: cx.record.before,
             remembered: self.state.remembered_since(cx),
             served_until: cx.record.served_until.filter(|_| proof.is_none()),
-            accepted: cx.record.accepted.filter(|_| proof.is_some()),
+            accepted: cx
+                .record
+                .accepted
+                .filter(|_| proof.is_some() || self.state.donates()),
             is_approximate: cx.record.rejoined.is_some_and(|it| it.is_approximate),
             is_partial,
         }

@@ -289,7 +289,7 @@ impl Lifecycle {
     /// Whether a peer may continue a running copy of this node. The copy is aborted if this node
     /// loses its proof. A failed health check does not abort it, because that loses no write.
     pub fn donates(&self) -> bool {
-        self.state.is_open() || self.state.is_held_in_sync()
+        self.state.donates()
     }
 
     /// Whether the node is shutting down.

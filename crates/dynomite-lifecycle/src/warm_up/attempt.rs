@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use dynomite_api::contract::{Account, CutPoint, Donor, NodePhase, WarmUpStage};
+use dynomite_api::contract::{Account, CutPoint, Donor, NodePhase, Received, WarmUpStage};
 use jiff::Timestamp;
 
 use super::Outcome;
@@ -67,6 +67,8 @@ pub(crate) struct WarmUp {
     pub(super) is_ahead: bool,
     /// Whether the copy may lack writes that the node had before it lost its data.
     pub(super) is_partial: bool,
+    /// If the node has lost its data, the writes that each replica had when the copy began.
+    pub(super) replicas_had: Vec<Received>,
     /// The store's count of rejected replicated commands when the copy began.
     pub(super) rejected_effects: u64,
     /// In a leaderless ring, which writes the node's own data holds.

@@ -57,6 +57,11 @@ impl WarmUp {
         donor: &DonorObservation,
     ) -> Outcome {
         if self.step == Step::Connect {
+            if let Some(why) = donor.obstacle()
+                && cx.record.why_copy(&cx.desired).is_some()
+            {
+                return Outcome::Fail(reason::DONOR_UNAVAILABLE, why.to_owned());
+            }
             if !follows_already(cx, prover, donor)
                 && let Some(outcome) = self.check_donor_writes(cx, prover, donor)
             {
@@ -66,7 +71,7 @@ impl WarmUp {
                 let why = "it has no leader, and lacks committed writes of this node".to_owned();
                 return Outcome::Fail(reason::DONOR_UNAVAILABLE, why);
             }
-            self.is_partial = self.may_miss_lost_writes(cx, donor);
+            self.check_lost_writes(cx, donor);
             cx.record.inherit_acceptance(donor);
         }
         if !donor.primary {

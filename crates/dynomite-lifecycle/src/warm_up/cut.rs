@@ -256,6 +256,7 @@ impl WarmUp {
             }
             CutObservation::Cut(cut) => {
                 self.donor_keys = cut.keys;
+                self.check_writes_in_flight(&cut.received);
                 Outcome::Advance(Step::Check { until, cut })
             }
         }

@@ -156,6 +156,7 @@ impl WarmUps {
             plain: false,
             is_ahead: false,
             is_partial: false,
+            replicas_had: Vec::new(),
             rejected_effects: 0,
             step,
         })

@@ -127,24 +127,24 @@ impl WarmUp {
         })
     }
 
-    /// Whether this node has lost its data, and the donor may be missing writes that this node had
-    /// acknowledged. Another replica would have those writes. So the donor counts as complete only
-    /// if every replica reports no more writes than the donor has.
-    pub(super) fn may_miss_lost_writes(&self, cx: &Context, donor: &DonorObservation) -> bool {
+    /// Marks the copy as partial if this node has lost its data, and the donor may be missing writes
+    /// that this node had acknowledged. Another replica would have those writes. So the donor counts
+    /// as complete only if every replica reports no more writes than the donor has.
+    pub(super) fn check_lost_writes(&mut self, cx: &Context, donor: &DonorObservation) {
         let report = donor.reports.iter().find(|it| it.node == self.donor.name);
         let desired = cx
             .desired
             .get()
             .filter(|it| serves(it) && it.order.is_classical());
         let (Some(desired), Some(theirs)) = (desired, report.and_then(numbers_of)) else {
-            return false;
+            return;
         };
         let account = self.own_account.as_deref();
         let own = account.and_then(|it| OwnData::new(cx, it, &donor.reports));
         let (node, voters) = (&desired.node, &desired.quorum_racks);
         let counts = voters.is_empty() || voters.contains(&node.rack);
         if !counts || self.order.is_some() || own.is_some() && !cx.record.is_partial {
-            return false;
+            return;
         }
         let may_have_more = |it: &NodeReport| {
             // Assume that a replica with a log position may have more writes. It crashed while its
@@ -154,7 +154,20 @@ impl WarmUp {
                 || position.is_some()
                 || numbers_of(it).is_some_and(|it| theirs.lacks(it) > 0)
         };
-        donor.reports.len() < cx.desired.replicas() || donor.reports.iter().any(may_have_more)
+        self.is_partial =
+            donor.reports.len() < cx.desired.replicas() || donor.reports.iter().any(may_have_more);
+        self.replicas_had = donor
+            .reports
+            .iter()
+            .filter_map(numbers_of)
+            .cloned()
+            .collect();
+    }
+
+    /// Repeats that check with the writes of the finished copy. A write that seemed to be in flight
+    /// to the donor may never have arrived.
+    pub(super) fn check_writes_in_flight(&mut self, copied: &Received) {
+        self.is_partial |= self.replicas_had.iter().any(|it| copied.lacks(it) > 0);
     }
 
     /// Abandons the donor if another replica is a better donor. This happens only in the first
