@@ -221,7 +221,7 @@ pub(crate) const REMOTE_UNANSWERED: &str = "RemoteUnanswered";
 /// The engines cannot reach nodes of a remote datacenter. Those nodes miss all writes in the
 /// meantime.
 pub(crate) const REMOTE_UNREACHED: &str = "RemoteUnreached";
-/// No node of a token serves yet. The operator waits for a missing replica that may have the
+/// No node of a token can serve yet. The token waits for a missing replica that may have the
 /// freshest data.
 pub(crate) const REPLICA_MISSING: &str = "ReplicaMissing";
 /// A comparison found keys that differ between replicas.

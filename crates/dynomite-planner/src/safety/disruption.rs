@@ -143,6 +143,18 @@ fn can_spare_for_copy(
         let other = peer.name.clone();
         return Err(LeaveRefusal::OtherBehind { other });
     }
+    // Let a replica that reaches all voters go first, because this node may reach no donor.
+    let misses_voter = |it: &Node<'_>| it.order().map(|it| it.unheard_seconds.is_some());
+    let is_better = |peer: &&Node<'_>| {
+        peer.ready() && ring.sync.behind(&peer.name).is_some() && misses_voter(peer) == Some(false)
+    };
+    if node.ready()
+        && misses_voter(node) == Some(true)
+        && let Some(peer) = peers().find(is_better)
+    {
+        let other = peer.name.clone();
+        return Err(LeaveRefusal::OtherBehind { other });
+    }
     if is_needed_for_majority(ring, node) {
         // Wait for a restarting replica, because it copies the leader on its own. With two replicas
         // copying at once, the writes would be on only one volume.

@@ -12,6 +12,7 @@
 //! The module `node_documents` sends that configuration and writes the Event. This module reports
 //! what the ring is waiting for.
 
+use dynomite_api::Token;
 use dynomite_api::contract::{Distrust, NodeReport};
 
 use crate::capabilities::warm_up::queue::is_to_copy;
@@ -36,6 +37,12 @@ pub(crate) fn renew(pass: &Pass<'_>) -> Step {
             step.wait(wait_for_contact(pass, node, other));
         }
     }
+    step.wait_all(
+        pass.ring
+            .sync
+            .tokens()
+            .find_map(|it| wait_for_donor(pass, it)),
+    );
     let nodes = pass.ring.all();
     let ending = nodes.filter_map(|it| safety::ending(pass.cluster, pass.ring, it));
     let tokens = pass.ring.sync.tokens();
@@ -79,6 +86,30 @@ fn wait_for_copy(node: &Node<'_>, behind: &Behind, refusal: Option<LeaveRefusal>
     // ring with data passes through it when it switches to leader-based replication. If the ring is
     // behind its home datacenter, the condition `DatacentersLevel` reports that.
     Notice::waits(reason::NODE_BEHIND, behind.describe(&node.name) + &when).into()
+}
+
+/// The wait of a token whose ready replicas have all lost their logs, while a replica that may
+/// still have its log is not ready.
+fn wait_for_donor(pass: &Pass<'_>, token: Token) -> Option<Notice> {
+    let (ready, missing): (Vec<_>, Vec<_>) = pass.ring.holders(token).partition(|it| it.ready());
+    let is_lost = |it: &&Node<'_>| {
+        !it.follows_home()
+            && it
+                .order()
+                .is_some_and(|it| it.needs_copy && it.position.is_none())
+    };
+    let missing = missing.iter().find(|it| !is_lost(it))?;
+    let end = if pass.cluster.gives_up_by_timer() {
+        "After spec.recovery.waitSeconds they continue with their own data"
+    } else {
+        "The wait has no timeout"
+    };
+    let message = format!(
+        "token {token}: all ready replicas need a copy, and wait for node {}, which may have the correct data. {end}. Bring that node back",
+        missing.name
+    );
+    (!ready.is_empty() && ready.iter().all(is_lost))
+        .then(|| Notice::waits(reason::REPLICA_MISSING, message))
 }
 
 fn wait_for_contact(pass: &Pass<'_>, node: &Node<'_>, other: &str) -> Wait {

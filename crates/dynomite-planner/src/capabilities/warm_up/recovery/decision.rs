@@ -23,7 +23,7 @@ use std::collections::BTreeSet;
 use dynomite_api::Token;
 use dynomite_api::annotations::ANNOTATION_ACCEPT_LOSS;
 use dynomite_api::contract::{
-    CompareOrder, Grant, NodePhase, NodeReport, Permission, StoredPosition,
+    CompareOrder, EngineState, Grant, NodePhase, NodeReport, Permission, StoredPosition,
 };
 use dynomite_api::crd::LossReason;
 use dynomite_api::freshness::{
@@ -188,7 +188,7 @@ fn outcome<'r, 'a>(pass: &'r Pass<'a>, token: Token) -> Option<Decision<'r, 'a>>
     let is_absent = |node: &Node<'_>| served && is_unavailable(node) && !restored();
     if ring
         .holders(token)
-        .any(|node| !is_absent(node) && may_get_proof(pass, node))
+        .any(|node| !is_absent(node) && may_get_proof(pass, node) || still_serves(node))
     {
         return None;
     }
@@ -316,6 +316,15 @@ fn is_given(pass: &Pass<'_>, node: &Node<'_>) -> bool {
 /// of only from the node's next pod.
 fn leaves(node: &Node<'_>) -> bool {
     node.terminating() || node.phase() == Some(NodePhase::Draining)
+}
+
+/// Whether a node that is shutting down still acknowledges writes. That ends within 30 s, and no
+/// other replica may serve its own data meanwhile.
+fn still_serves(node: &Node<'_>) -> bool {
+    let is_normal = node
+        .engine()
+        .is_some_and(|it| it.state == EngineState::Normal);
+    is_normal && node.phase() == Some(NodePhase::Draining) && node.store().is_some()
 }
 
 /// What is known about the data of a token's replicas, when none of them has a proof.
