@@ -174,8 +174,11 @@ impl Ring {
         let alone = pod
             .led_alone
             .filter(|(_, until)| self.now < *until + DIVERGENCE_WINDOW);
-        let Some(parted) = (pod.parted_at.filter(is_recent)).or(alone.map(|(since, _)| since))
-        else {
+        let times = [
+            pod.parted_at.filter(is_recent),
+            alone.map(|(since, _)| since),
+        ];
+        let Some(parted) = times.into_iter().flatten().min() else {
             return false;
         };
         let has_restarted = |other: &Node| {
