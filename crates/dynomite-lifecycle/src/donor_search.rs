@@ -98,9 +98,6 @@ impl DonorSearch {
         if !donor.primary || own == Some(&donor.run_id) {
             return self.skip_donor(cx, "its store is a replica itself");
         }
-        if let Some(why) = donor.obstacle() {
-            return self.skip_donor(cx, why);
-        }
         if let Some(why) = &donor.refuses {
             return self.skip_donor(cx, &format!("its store refuses writes: {why}"));
         }

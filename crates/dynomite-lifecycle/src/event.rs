@@ -297,16 +297,6 @@ pub struct DonorObservation {
     pub reports: Vec<NodeReport>,
 }
 
-impl DonorObservation {
-    /// Why the donor's store cannot be copied, although its node has agreed. A store that has lost
-    /// the replication stream from its own engine refuses replicas, and the copy would only time
-    /// out. A node that resumes from its own files needs no copy, so it ignores this.
-    pub(crate) fn obstacle(&self) -> Option<&'static str> {
-        let order = self.order.as_ref()?;
-        (order.needs_copy && order.position.is_none()).then_some("it needs a copy itself")
-    }
-}
-
 /// The progress of a key-by-key copy, which is used for stores without a replication stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FillProgress {

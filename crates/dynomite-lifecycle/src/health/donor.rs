@@ -73,7 +73,11 @@ impl View<'_> {
             return Err(CopyRefusal::MissedWrites);
         }
         let order = cx.order_facts();
-        if order.is_some_and(|it| it.needs_copy && it.home.is_some()) {
+        // Refuse at once if the store has lost the replication stream from its own engine. Such a
+        // store refuses replicas, and the peer would notice that only when its copy times out.
+        let is_cut_off = cx.store.last().is_some_and(|it| it.is_fed)
+            && order.is_some_and(|it| it.position.is_none());
+        if order.is_some_and(|it| it.needs_copy && (it.home.is_some() || is_cut_off)) {
             return Err(CopyRefusal::NeedsCopy);
         }
         // Outside the home datacenter, refuse until this node has caught up with the home. Only the

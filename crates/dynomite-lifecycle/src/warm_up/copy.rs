@@ -57,11 +57,6 @@ impl WarmUp {
         donor: &DonorObservation,
     ) -> Outcome {
         if self.step == Step::Connect {
-            if let Some(why) = donor.obstacle()
-                && cx.record.why_copy(&cx.desired).is_some()
-            {
-                return Outcome::Fail(reason::DONOR_UNAVAILABLE, why.to_owned());
-            }
             if !follows_already(cx, prover, donor)
                 && let Some(outcome) = self.check_donor_writes(cx, prover, donor)
             {

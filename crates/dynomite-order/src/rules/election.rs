@@ -34,13 +34,13 @@ use dynomite_protocol::order::{LogIndex, OrderPosition, Term};
 use super::{admission, announcement, durability, epoch, merging};
 use crate::election::Outlook;
 use crate::group::Peer;
-use crate::interface::{NodeId, Protection, Uptime};
+use crate::interface::{NodeId, Protection};
 use crate::limits::{
-    HEARTBEAT_TIMEOUT_TICKS, MAX_ELECTION_TIMEOUT_TICKS, MERGE_TIMEOUT_TICKS, RESUME_TIMEOUT_TICKS,
-    STALE_HEARTBEAT_DELAY_TICKS, STALL_TIMEOUT_TICKS, TAKEOVER, TICK,
+    HEARTBEAT_TIMEOUT_TICKS, MAX_ELECTION_TIMEOUT_TICKS, MERGE_TIMEOUT_TICKS,
+    STALE_HEARTBEAT_DELAY_TICKS, STALL_TIMEOUT_TICKS, TAKEOVER,
 };
 use crate::log::Log;
-use crate::message::{Majority, PeerState, Status};
+use crate::message::{Majority, PeerState};
 use crate::state::{Role, Source};
 use crate::store::StorePhase;
 use crate::view::View;
@@ -362,15 +362,7 @@ pub(crate) fn leads_unelected(view: &View) -> bool {
 /// Whether a replica with a failed store has waited in vain for a donor, because every peer has no
 /// log or has been down for too long.
 pub(crate) fn is_last_with_data(view: &View) -> bool {
-    // A peer that has just restarted with a log position in its files gets the time to resume.
-    let may_resume = |it: &Status| {
-        it.state.volume.files_of.is_some()
-            && it.sent_at.since(Uptime(0)) < TICK * RESUME_TIMEOUT_TICKS
-    };
-    let is_empty = |peer: &Peer| {
-        peer.heard()
-            .is_some_and(|it| it.position.is_none() && !may_resume(it))
-    };
+    let is_empty = |peer: &Peer| peer.heard().is_some_and(|it| it.position.is_none());
     // In a ring that syncs writes to disk, continue from the store's files instead. Starting a new
     // log would give it a new cluster id, which would invalidate those files.
     let has_files = view.recovers_from_disk() && view.saved_data_id() != 0;

@@ -10,7 +10,7 @@ use dynomite_protocol::order::{OrderPosition, Resumption, Term};
 
 use super::{admission, epoch, following};
 use crate::limits::{NO_MAJORITY_TIMEOUT_TICKS, RESUME_TIMEOUT_TICKS, STALL_TIMEOUT_TICKS, TICK};
-use crate::message::{PeerState, Status};
+use crate::message::PeerState;
 use crate::state::{Admission, Refusal, Resume, Role};
 use crate::store::StorePhase;
 use crate::view::View;
@@ -85,19 +85,12 @@ fn is_behind(at: &OrderPosition, own: &OrderPosition) -> bool {
     at.history == own.history && at.elected < own.elected
 }
 
-/// Whether every replica that this node could copy has older data. Such replicas may be unable to
-/// lead, because they do not vote or have lost their logs.
+/// Whether replicas serve, and all of them have older data than this node. They may be unable to
+/// lead, for example because they do not vote.
 fn is_ahead_of_donors(view: &View, own: &OrderPosition) -> bool {
     let serving = view.group.with_logs().filter(|(state, _)| !state.is_away());
     let mut serving = serving.peekable();
-    let has_nothing = |it: &Status| it.position.is_none() && it.state.volume.files_of.is_none();
-    match serving.peek() {
-        Some(_) => serving.all(|(_, at)| is_behind(at, own)),
-        None => view
-            .group
-            .peers()
-            .all(|it| it.heard().is_some_and(has_nothing)),
-    }
+    serving.peek().is_some() && serving.all(|(_, at)| is_behind(at, own))
 }
 
 /// Whether this replica should wait to vote before it makes a full copy. That applies in a ring
