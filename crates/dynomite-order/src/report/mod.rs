@@ -47,7 +47,7 @@ pub(crate) fn facts(
         refuses_quorum: is_ordered && view.is_available() && view.refuses_quorum(),
         misses_token: false,
         voters: voting_racks(view, rack),
-        unheard_seconds: unheard_seconds(view.group).filter(|_| is_ordered),
+        unheard_seconds: unheard_seconds(view.group).filter(|_| is_ordered || view.life.is_lost()),
         dropped: false,
         position: view.position(),
         needs_copy: following::needs_copy(view) || view.life.is_lost(),
