@@ -51,8 +51,11 @@ struct Owed {
     write: Write,
     /// The time since which the ring must keep the write, in milliseconds.
     at: u64,
-    /// The write's standing if a replica turns out to have missed it.
-    standing: Standing,
+    /// Whether only a minority of the replicas of a classical (leaderless) ring has had the write.
+    is_of_minority: bool,
+    /// Whether a node has restarted with its own data, which lacks the write. Reads may then miss
+    /// the write until the replicas are repaired, but the ring must still keep it.
+    is_gap: bool,
 }
 
 /// All acknowledged writes of a run: those that the ring must keep (`owed`), and those that it may
@@ -76,8 +79,12 @@ impl Ledger {
     /// Describes the writes that a node's store is missing, among those that the ring has had to
     /// keep since the time `until` or earlier. `None` if no write is missing.
     pub(crate) fn lack(&self, node: &Node, until: u64) -> Option<String> {
+        self.lack_among(node, |it| it.at <= until)
+    }
+
+    fn lack_among(&self, node: &Node, counts: impl Fn(&Owed) -> bool) -> Option<String> {
         let owed = self.owed.get(&node.token()?)?.iter();
-        let mut missing = owed.filter(|it| it.at <= until && !it.write.is_in(node.keys()));
+        let mut missing = owed.filter(|it| counts(it) && !it.write.is_in(node.keys()));
         let Owed { write, at, .. } = missing.next()?;
         Some(format!(
             "{} acknowledged writes, the first is {} of {at} ms",
@@ -90,19 +97,24 @@ impl Ledger {
         self.owed.entry(token).or_default().push(Owed {
             write,
             at,
-            standing,
+            is_of_minority: standing == Standing::Minority,
+            is_gap: false,
         });
     }
 
-    /// Treats the writes that a node lacks like writes that it has missed in a partition.
+    /// Notes the writes from the downtime of a node that has restarted with its own data. The
+    /// repair may discard only those that never reached a majority, and must record that.
     fn note_missed(&mut self, node: &Node) {
         let Some(owed) = node.token().and_then(|it| self.owed.get_mut(&it)) else {
             return;
         };
-        let missed = owed.extract_if(.., |it| !it.write.is_in(node.keys()));
-        self.tentative.extend(missed.map(|it| Tentative {
+        for it in &mut *owed {
+            it.is_gap |= !it.write.is_in(node.keys());
+        }
+        let outvoted = owed.extract_if(.., |it| it.is_gap && it.is_of_minority);
+        self.tentative.extend(outvoted.map(|it| Tentative {
             may_be_missed: true,
-            ..Tentative::new(it.write, it.standing)
+            ..Tentative::new(it.write, Standing::Minority)
         }));
     }
 
@@ -312,7 +324,7 @@ impl World {
         // writes may have been allowed to serve in this very step.
         self.own().for_each(|it| self.check_acceptance(it));
         let mut owed = self.oracle.ledger.owed.get(&token).into_iter().flatten();
-        if let Some(Owed { at, .. }) = owed.find(|it| it.write.key == key) {
+        if let Some(Owed { at, .. }) = owed.find(|it| it.write.key == key && !it.is_gap) {
             let name = &self.ring.nodes[node].name;
             self.oracle.fail(format!(
                 "{name} answers reads and lacks the acknowledged write {key} of {at} ms"
@@ -464,10 +476,10 @@ impl World {
             return;
         }
         let is_due = ledger.readers.insert(index) || self.now.is_multiple_of(CHECK_INTERVAL_MS);
+        let until = self.now.saturating_sub(MAX_REPLICATION_LATENCY_MS);
         if is_due
             && node.facts().role == OrderRole::Classical
-            && let Some(lack) =
-                ledger.lack(node, self.now.saturating_sub(MAX_REPLICATION_LATENCY_MS))
+            && let Some(lack) = ledger.lack_among(node, |it| it.at <= until && !it.is_gap)
         {
             self.oracle
                 .fail(format!("{} answers reads and lacks {lack}", node.name));

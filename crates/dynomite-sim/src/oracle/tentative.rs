@@ -115,11 +115,7 @@ impl World {
                 it.standing = Standing::Majority;
             }
             if let Some(token) = token.filter(|_| has_spread) {
-                let standing = match it.standing {
-                    Standing::Minority => Standing::Minority,
-                    _ => Standing::Majority,
-                };
-                ledger.owe(token, it.write, standing, self.now);
+                ledger.owe(token, it.write, it.standing, self.now);
                 continue;
             }
             ledger.tentative.push(it);

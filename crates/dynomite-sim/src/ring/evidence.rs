@@ -174,11 +174,11 @@ impl Ring {
         let alone = pod
             .led_alone
             .filter(|(_, until)| self.now < *until + DIVERGENCE_WINDOW);
-        let times = [
-            pod.parted_at.filter(is_recent),
-            alone.map(|(since, _)| since),
-        ];
-        let Some(parted) = times.into_iter().flatten().min() else {
+        let cut = pod.parted_at.filter(is_recent);
+        // The partition began before the last cut if the node was already leading alone then.
+        let earlier =
+            alone.filter(|(since, until)| cut.is_none_or(|it| (*since..=*until).contains(&it)));
+        let Some(parted) = earlier.map(|(since, _)| since).or(cut) else {
             return false;
         };
         let has_restarted = |other: &Node| {
