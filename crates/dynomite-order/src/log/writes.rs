@@ -90,7 +90,8 @@ impl Writes {
 pub(crate) struct Source {
     /// The original entry with these writes, however many merges have replayed them since.
     pub entry: EntryId,
-    /// The keys whose changes were left out, because they conflict with the leader's writes.
+    /// The keys whose changes were left out, because they conflict with the leader's writes. A key
+    /// is listed once for each change.
     pub lost: Vec<Bytes>,
     /// The keys whose changes were left out, because this entry or a later entry sets their
     /// complete values.

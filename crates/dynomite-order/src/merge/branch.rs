@@ -101,6 +101,26 @@ impl Batch {
         }
     }
 
+    /// The requests that an earlier merge has counted as lost. A key is listed once for each lost
+    /// change, so all its requests were counted unless it has more requests than that.
+    pub(super) fn lost_requests(&self) -> BTreeSet<RequestId> {
+        let mut spare = BTreeMap::<_, i64>::new();
+        for key in &self.source.lost {
+            *spare.entry(KeyHash::of(key)).or_default() += 1;
+        }
+        for key in self
+            .executions
+            .iter()
+            .flat_map(|it| it.keys.iter().flatten())
+        {
+            spare.entry(*key).and_modify(|it| *it -= 1);
+        }
+        let is_counted = |key| spare.get(key).is_some_and(|it| *it >= 0);
+        let lost = self.executions.iter();
+        let lost = lost.filter(|it| it.keys.iter().flatten().any(is_counted));
+        lost.map(|it| it.request).collect()
+    }
+
     /// Returns the entry's replicated commands, split into atomic units.
     ///
     /// An earlier merge may have replaced changes to a key with the key's complete value. That

@@ -41,6 +41,9 @@ pub(super) struct Comparison {
     /// The keys whose complete values the leader has from an earlier merge, each with the index of
     /// the joining replica's last entry that the value includes.
     pub restored: BTreeMap<Bytes, usize>,
+    /// The shared requests whose loss is already recorded, because a third side has executed them
+    /// too, and was merged earlier.
+    pub counted: BTreeSet<RequestId>,
 }
 
 /// What the leader knows, besides its log, when it merges a joining replica's writes after a
@@ -126,6 +129,7 @@ impl Comparison {
             }
         }
         let mut both = Self {
+            counted: with_shared.iter().flat_map(Batch::lost_requests).collect(),
             ours: Branch::new(format, Side::Ours, with_shared, &shared),
             theirs: Branch::new(format, Side::Theirs, theirs, &shared),
             shared,

@@ -274,7 +274,9 @@ fn carry_out(
                 Fate::Replaced => units.extend(undoing.drain(..).chain([effect.unit])),
                 Fate::Repeated => units.push(effect.unit),
                 Fate::Lost => {
-                    merge.lost_writes += u64::from(is_write(&effect.written));
+                    let request = effect.cause.request();
+                    let is_counted = request.is_some_and(|it| both.counted.contains(&it));
+                    merge.lost_writes += u64::from(is_write(&effect.written) && !is_counted);
                     lost.extend(effect.written);
                 }
             }
@@ -344,7 +346,7 @@ fn repetition(
     replaced: Vec<Bytes>,
     is_theirs: impl Fn(&Execution) -> bool,
 ) -> Repetition {
-    let (mut source, lost) = (batch.source, BTreeSet::from_iter(lost));
+    let mut source = batch.source;
     let lost_hashes = hashes_of(&lost);
     let executions = batch.executions.into_iter();
     let answers = executions.filter(is_theirs).map(|it| {

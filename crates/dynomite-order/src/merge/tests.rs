@@ -346,6 +346,16 @@ fn a_merge_that_ends_before_a_value_is_completed_by_the_next() {
 }
 
 #[test]
+fn a_write_that_two_losing_sides_have_executed_is_counted_once() {
+    for (first, lost) in [("1: INC a, 2: INC a", [2, 0]), ("1: - a, 2: INC a", [1, 1])] {
+        let mut ours = entries("9: DEL a", 2);
+        let counts = [entries(first, 1), entries("1': INC a", 0)]
+            .map(|theirs| merge_into(&COMMANDS, &mut ours, offer_of(theirs, true), true).1);
+        assert_eq!(counts, lost, "{first}");
+    }
+}
+
+#[test]
 fn a_lost_value_counts_as_the_writes_that_only_it_has() {
     let writes = entries("1': ADD a 5 / 2: ADD a 6 / 3: ADD a 7 / 4: ADD a 8", 0);
     let after_merge_of = |length: usize| {

@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 
 use test_tier::seeds;
 
-use self::ring::{FAILOVER_DURATION_ROUNDS, Link, Ring, Write};
+use self::ring::{FAILOVER_DURATION_ROUNDS, Link, Ring};
 use self::store::{Action, Streams, VERBS, Verb};
 use crate::{Protection, identify};
 
@@ -82,11 +82,7 @@ fn judge(mut ring: Ring, heals: usize) -> Result<(), String> {
         .filter(|it| it.0 == CONTESTED)
         .count();
     let contested = ring.writes().iter().filter(|it| it.keys == [CONTESTED]);
-    // A write that was in flight at a split into three sides may be executed, and counted, on both
-    // losing sides.
-    let is_forked = |it: &&Write| it.changes > 0 && ring.most_sides() > 2;
-    let twice = contested.clone().filter(is_forked).count();
-    let most = heals * (lost + failed) + (heals - 1) * contested.count() + twice;
+    let most = heals * (lost + failed) + (heals - 1) * contested.count();
     (least..=most)
         .contains(&recorded)
         .then_some(())

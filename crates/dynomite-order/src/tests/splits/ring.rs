@@ -1,7 +1,7 @@
 //! Simulates replicas with one client each, on a network that can be partitioned. No replica
 //! restarts or makes a full copy.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -60,7 +60,6 @@ pub(super) struct Ring {
     links: BTreeMap<(usize, usize), (Link, VecDeque<Message>)>,
     writes: Vec<Write>,
     round: u32,
-    most_sides: usize,
 }
 
 fn peer(index: usize) -> PeerId {
@@ -103,7 +102,6 @@ impl Ring {
             links: BTreeMap::new(),
             writes: Vec::new(),
             round: 0,
-            most_sides: 1,
         };
         ring.heal();
         assert_eq!(ring.facts(0).role, OrderRole::Leader);
@@ -120,11 +118,6 @@ impl Ring {
 
     pub(super) fn streams(&self, index: usize) -> &Streams {
         &self.replicas[index].store().streams
-    }
-
-    /// The highest number of sides that the network has had.
-    pub(super) fn most_sides(&self) -> usize {
-        self.most_sides
     }
 
     pub(super) fn writes(&self) -> &[Write] {
@@ -165,7 +158,6 @@ impl Ring {
 
     /// Opens the links between replicas of the same side, and gives all other links the state `across`.
     pub(super) fn split(&mut self, sides: &[usize], across: Link) {
-        self.most_sides = self.most_sides.max(BTreeSet::from_iter(sides).len());
         for write in self.writes.iter_mut().filter(|it| it.answer.is_none()) {
             write.changes += 1;
         }
