@@ -58,8 +58,6 @@ pub(crate) struct Drain {
     /// was terminated, and not the pod. The node then starts again after the store and the engine
     /// have exited.
     back: bool,
-    /// Whether the clients have left, and the node has kept serving only to merge writes.
-    has_lingered: bool,
     /// The final checkpoint of which writes the store's files hold. It is saved after the store has
     /// exited.
     account: Option<Account>,
@@ -71,7 +69,12 @@ pub(crate) struct Drain {
 enum DrainStep {
     /// Clients move to other nodes, and open requests finish. The node still serves, so it keeps
     /// its proof here.
-    Quiet(ClientDrain, ProofRecord),
+    Quiet {
+        clients: ClientDrain,
+        proof: ProofRecord,
+        /// Whether the clients have left, and the node has kept serving only to merge writes.
+        lingers: bool,
+    },
     /// The sidecar has restarted during the shutdown, and has no proof. The engine may still be
     /// serving, while it waits for a leader to take over its unreplicated writes.
     Resumed,
@@ -96,7 +99,17 @@ impl Drain {
     /// Starts the shutdown. The node waits for its clients to leave only if it is serving.
     pub(crate) fn begin(cx: &mut Context, proof: Option<&ProofRecord>, serves: bool) -> Self {
         let (step, account) = match proof {
-            Some(proof) if serves => (DrainStep::Quiet(ClientDrain::new(cx), proof.clone()), None),
+            Some(proof) if serves => {
+                let (clients, proof, lingers) = (ClientDrain::new(cx), proof.clone(), false);
+                (
+                    DrainStep::Quiet {
+                        clients,
+                        proof,
+                        lingers,
+                    },
+                    None,
+                )
+            }
             Some(proof) => (DrainStep::Engine, last_account(cx, proof.since)),
             None if serves => (DrainStep::Resumed, None),
             None => (DrainStep::Engine, None),
@@ -110,7 +123,6 @@ impl Drain {
             begun: cx.now,
             proven_since: proof.map(|it| it.since),
             back: false,
-            has_lingered: false,
             account,
             step,
         }
@@ -140,7 +152,7 @@ impl Drain {
     /// The node's proof, as long as the node still answers its last requests.
     pub(crate) fn proof(&self) -> Option<&ProofRecord> {
         match &self.step {
-            DrainStep::Quiet(_, proof) => Some(proof),
+            DrainStep::Quiet { proof, .. } => Some(proof),
             _ => None,
         }
     }
@@ -148,23 +160,25 @@ impl Drain {
     /// Whether the node waits for other replicas before it stops. They may have to copy it before
     /// they can take over its writes.
     pub(crate) fn lingers(&self) -> bool {
-        self.has_lingered && self.proof().is_some()
+        matches!(self.step, DrainStep::Quiet { lingers: true, .. })
     }
 
     pub(crate) fn advance(&mut self, cx: &mut Context) -> Option<Next> {
         let may_merge = cx.engine_process.is_up() && elapsed(cx.now, self.begun) < MERGE_TIMEOUT;
         let lone = lone_writes(cx).filter(|_| may_merge);
         self.step = match &mut self.step {
-            DrainStep::Quiet(_, proof) if breach(cx, proof).is_some() => {
+            DrainStep::Quiet { proof, .. } if breach(cx, proof).is_some() => {
                 cx.outbox.withdraw();
                 DrainStep::Standby { since: cx.now }
             }
-            DrainStep::Quiet(clients, _) => {
+            DrainStep::Quiet {
+                clients, lingers, ..
+            } => {
                 let may_wait = elapsed(cx.now, clients.since) < REWRITE_TIMEOUT;
                 let awaits_merge = may_merge && awaits_merge(cx);
                 let yields = may_yield(cx) && elapsed(cx.now, clients.since) < YIELD_TIMEOUT;
                 let is_drained = clients.poll(cx);
-                self.has_lingered |= is_drained && awaits_merge;
+                *lingers |= is_drained && awaits_merge;
                 if !is_drained || (cx.record.awaits_rewrite() && may_wait) || awaits_merge || yields
                 {
                     return None;

@@ -335,6 +335,11 @@ impl OrderFacts {
     pub fn is_in_step(&self) -> bool {
         self.majority && self.position.is_some_and(|it| it.in_sync)
     }
+
+    /// Whether the replica has dropped its log, because its store has failed or rejected a write.
+    pub fn has_lost_log(&self) -> bool {
+        self.needs_copy && self.position.is_none()
+    }
 }
 
 /// Unreplicated writes at `DC_ONE`. They are lost if their replica fails before it has passed them

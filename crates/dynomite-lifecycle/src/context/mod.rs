@@ -79,7 +79,7 @@ impl Context {
         let order = self.engine.fresh().and_then(|it| it.facts.order.as_ref());
         order.is_some_and(|order| {
             let has_rejected = order.rejections.as_ref().is_some_and(|it| it.awaits_copy);
-            order.needs_copy && order.position.is_none() && !has_rejected
+            order.has_lost_log() && !has_rejected
         })
     }
 

@@ -67,6 +67,14 @@ struct Kept {
     is_all_acknowledged: bool,
 }
 
+impl Kept {
+    /// The number of requests in the entry; `None` unless they have changed the store.
+    fn requests(&self) -> Option<u64> {
+        let is_write = !self.entry.effects.is_empty() && self.entry.repairs().is_none();
+        is_write.then(|| request_ids(&self.entry).len() as u64)
+    }
+}
+
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Log {
     /// The cluster id, the id of the data before the first entry, and the commit index. See
@@ -364,22 +372,10 @@ impl Log {
     /// Like [`Self::acknowledged_writes_after`], with the requests at `DC_ONE` that another replica
     /// may have answered.
     pub(crate) fn most_writes_after(&self, number: LogIndex) -> u64 {
-        self.count_writes_after(
-            number,
-            |Kept {
-                 entry,
-                 acknowledged,
-                 ..
-             }| {
-                let is_write = entry.is_at_one() && !entry.effects.is_empty();
-                let requests = if is_write {
-                    request_ids(entry).len()
-                } else {
-                    0
-                };
-                (*acknowledged).max(requests as u64)
-            },
-        )
+        self.count_writes_after(number, |it| {
+            let requests = it.requests().filter(|_| it.entry.is_at_one());
+            it.acknowledged.max(requests.unwrap_or(0))
+        })
     }
 
     fn count_writes_after(&self, number: LogIndex, writes: fn(&Kept) -> u64) -> u64 {
@@ -407,9 +403,9 @@ impl Log {
     pub(crate) fn acknowledge_all(&mut self, term: Term, after: LogIndex) {
         let start = self.index_after(after);
         for kept in self.entries.range_mut(start..) {
-            let entry = &kept.entry;
-            if entry.id.term == term && !entry.effects.is_empty() && entry.repairs().is_none() {
-                let writes = request_ids(entry).len() as u64;
+            if kept.entry.id.term == term
+                && let Some(writes) = kept.requests()
+            {
                 (kept.acknowledged, kept.is_all_acknowledged) =
                     (writes.max(kept.acknowledged), true);
             }

@@ -13,7 +13,7 @@
 //! what the ring is waiting for.
 
 use dynomite_api::Token;
-use dynomite_api::contract::{Distrust, NodeReport};
+use dynomite_api::contract::{Distrust, NodeReport, OrderFacts};
 
 use crate::capabilities::warm_up::queue::is_to_copy;
 use crate::plan::{Action, Pass, Step};
@@ -92,12 +92,11 @@ fn wait_for_copy(node: &Node<'_>, behind: &Behind, refusal: Option<LeaveRefusal>
 /// still have its log is not ready.
 fn wait_for_donor(pass: &Pass<'_>, token: Token) -> Option<Notice> {
     let (ready, missing): (Vec<_>, Vec<_>) = pass.ring.holders(token).partition(|it| it.ready());
-    let is_lost = |it: &&Node<'_>| {
-        !it.follows_home()
-            && it
-                .order()
-                .is_some_and(|it| it.needs_copy && it.position.is_none())
-    };
+    let is_lost =
+        |it: &&Node<'_>| !it.follows_home() && it.order().is_some_and(OrderFacts::has_lost_log);
+    if ready.is_empty() || !ready.iter().all(is_lost) {
+        return None;
+    }
     let missing = missing.iter().find(|it| !is_lost(it))?;
     let end = if pass.cluster.gives_up_by_timer() {
         "After spec.recovery.waitSeconds they continue with their own data"
@@ -108,8 +107,7 @@ fn wait_for_donor(pass: &Pass<'_>, token: Token) -> Option<Notice> {
         "token {token}: all ready replicas need a copy, and wait for node {}, which may have the correct data. {end}. Bring that node back",
         missing.name
     );
-    (!ready.is_empty() && ready.iter().all(is_lost))
-        .then(|| Notice::waits(reason::REPLICA_MISSING, message))
+    Some(Notice::waits(reason::REPLICA_MISSING, message))
 }
 
 fn wait_for_contact(pass: &Pass<'_>, node: &Node<'_>, other: &str) -> Wait {
