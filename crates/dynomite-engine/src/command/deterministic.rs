@@ -206,7 +206,10 @@ mod tests {
         let words: Vec<&str> = words.split(' ').collect();
         let request = Request::from_args(&words);
         let name = words[0].to_ascii_lowercase();
-        let found = rewrite(&name, &request, NOW, &mut StreamClock::default())?;
+        let found = rewrite(&name, &request, NOW, &mut StreamClock::default());
+        let encoded = rewrite_encoded(request.raw(), NOW, &mut StreamClock::default());
+        assert_eq!(encoded.as_ref(), found.as_ref().map(Request::raw));
+        let found = found?;
         let text: Vec<_> = found.args_from(0).map(String::from_utf8_lossy).collect();
         Some(text.join(" "))
     }
