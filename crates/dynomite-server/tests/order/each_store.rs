@@ -203,6 +203,11 @@ fn write(ring: &Ring, rack: usize, requests: &[&[&str]]) {
 pub fn a_newcomer_copies_and_follows(ring: &Ring, newcomer: usize, donor: usize) {
     ring.copy(newcomer, ring, donor);
     ring.leader();
+    // A replica records a possible loss if it still misses a peer when writes start to need a quorum.
+    eventually("all replicas reach each other", || {
+        let mut racks = ring.racks().into_iter();
+        racks.all(|it| ring.facts(it).unheard_seconds.is_none())
+    });
     ring.set_level("dc_quorum");
     write(ring, newcomer, &[&["INCR", "after-the-cut"]]);
     ring.wait_until_in_sync();
