@@ -72,6 +72,8 @@ impl View<'_> {
         if self.renewal.is_leaving() {
             return Err(CopyRefusal::MissedWrites);
         }
+        self.check_healthy(now)
+            .map_err(|(reason, message)| CopyRefusal::Unhealthy(reason, message))?;
         let order = cx.order_facts();
         // Refuse at once if the store has lost the replication stream from its own engine. Such a
         // store refuses replicas, and the peer would notice that only when its copy times out.
@@ -86,8 +88,7 @@ impl View<'_> {
         if cx.follows_home() && order.is_some_and(|it| !it.majority && !it.refuses_quorum) {
             return Err(CopyRefusal::BehindHome);
         }
-        self.check_healthy(now)
-            .map_err(|(reason, message)| CopyRefusal::Unhealthy(reason, message))
+        Ok(())
     }
 
     /// Whether a node of another datacenter may start to copy this node.

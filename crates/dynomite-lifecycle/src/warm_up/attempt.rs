@@ -157,7 +157,7 @@ impl WarmUp {
             (
                 _,
                 Command::CopyDonor | Command::Detach | Command::FollowFeed | Command::ReadDonor,
-            ) => Outcome::Fail(reason::DONOR_UNAVAILABLE, why),
+            ) => self.handle_unavailable_donor(cx, why),
             (&Step::ReadCut { until }, Command::ReadCut) => {
                 self.ask_for_later_cut(cx, until, (reason::CUT_REFUSED, why))
             }

@@ -209,7 +209,7 @@ impl WarmUp {
         if self.donor.name != donor || may_resume || has_left {
             return Outcome::Stay;
         }
-        Outcome::Fail(reason::DONOR_UNAVAILABLE, why)
+        self.handle_unavailable_donor(cx, why)
     }
 
     fn cut_if_near(&mut self, cx: &Context, donor: &DonorObservation, since: Timestamp) -> Outcome {

@@ -12,16 +12,35 @@ use dynomite_protocol::order::Resumption;
 use dynomite_protocol::store::Ability;
 
 use super::Outcome;
-use super::attempt::{WarmUp, ask};
+use super::attempt::{Step, WarmUp, ask};
 use crate::context::Context;
 use crate::durability;
 use crate::effect::{Command, Why};
 use crate::event::StoreInfo;
+use crate::health::CopyRefusal;
 use crate::proof::RESUME_TIMEOUT;
 use crate::reason;
 use crate::time::elapsed;
 
 impl WarmUp {
+    /// Gives up the donor, unless the node can resume without it. A donor that refuses only because
+    /// it needs a copy itself still shows that the token serves, and this node's files may have the
+    /// only log. The other donors are tried first, because their reports say more.
+    pub(super) fn handle_unavailable_donor(&self, cx: &Context, why: String) -> Outcome {
+        let may_resume = || {
+            why.contains(&CopyRefusal::NeedsCopy.to_string())
+                && self.attempt >= cx.desired.donors_in_round()
+                && cx.record.why_copy(&cx.desired).is_none()
+                && !cx.desired.recovers_from_disk()
+        };
+        match self.step {
+            Step::Connect if may_resume() => Outcome::Advance(Step::Resume { is_asked: false }),
+            // The refused request fails afterwards too.
+            Step::Resume { .. } => Outcome::Stay,
+            _ => Outcome::Fail(reason::DONOR_UNAVAILABLE, why),
+        }
+    }
+
     pub(super) fn advance_resumption(&mut self, cx: &mut Context, is_asked: bool) -> Outcome {
         if cx.engine_state() != Some(EngineState::Standby) || !cx.engine_process.is_up() {
             if cx.engine.last().is_none() {

@@ -31,7 +31,7 @@ use std::cmp::Reverse;
 
 use dynomite_protocol::order::{LogIndex, OrderPosition, Term};
 
-use super::{admission, announcement, durability, epoch, merging};
+use super::{admission, announcement, durability, epoch, merging, resume};
 use crate::election::Outlook;
 use crate::group::Peer;
 use crate::interface::{NodeId, Protection};
@@ -362,7 +362,7 @@ pub(crate) fn leads_unelected(view: &View) -> bool {
 /// Whether a replica with a failed store has waited in vain for a donor, because every peer has no
 /// log or has been down for too long.
 pub(crate) fn is_last_with_data(view: &View) -> bool {
-    let is_empty = |peer: &Peer| peer.heard().is_some_and(|it| it.position.is_none());
+    let is_empty = |peer: &Peer| peer.heard().is_some_and(resume::has_nothing);
     // In a ring that syncs writes to disk, continue from the store's files instead. Starting a new
     // log would give it a new cluster id, which would invalidate those files.
     let has_files = view.recovers_from_disk() && view.saved_data_id() != 0;

@@ -9,8 +9,9 @@
 use dynomite_protocol::order::{OrderPosition, Resumption, Term};
 
 use super::{admission, epoch, following};
+use crate::interface::Uptime;
 use crate::limits::{NO_MAJORITY_TIMEOUT_TICKS, RESUME_TIMEOUT_TICKS, STALL_TIMEOUT_TICKS, TICK};
-use crate::message::PeerState;
+use crate::message::{PeerState, Status};
 use crate::state::{Admission, Refusal, Resume, Role};
 use crate::store::StorePhase;
 use crate::view::View;
@@ -42,11 +43,6 @@ fn has_caught_up(view: &View) -> bool {
     let Some(own) = view.position() else {
         return false;
     };
-    let mut leaders = view
-        .group
-        .with_logs()
-        .filter(|(state, _)| state.leads().is_some())
-        .peekable();
     match view.role {
         // Count as caught up if the old home has just handed over to this datacenter, because no
         // leader can be elected until the replicas here serve.
@@ -66,12 +62,8 @@ fn has_caught_up(view: &View) -> bool {
             // leader.
             let is_needed = view.election.ticks_leaderless() >= NO_MAJORITY_TIMEOUT_TICKS
                 && !view.group.states().any(PeerState::has_majority);
-            let is_ahead = match leaders.peek() {
-                Some(_) => leaders.all(|(_, at)| is_behind(at, &own)),
-                None => {
-                    is_needed && epoch::mandate(view).is_some() && is_ahead_of_donors(view, &own)
-                }
-            };
+            let is_ahead = is_ahead_of(view, &own, |it| it.leads().is_some())
+                .unwrap_or_else(|| is_needed && is_ahead_of_donors(view, &own));
             (others.count() < view.group.majority() || is_needed)
                 && is_ahead
                 && view.phase == StorePhase::Following
@@ -81,16 +73,31 @@ fn has_caught_up(view: &View) -> bool {
     }
 }
 
-fn is_behind(at: &OrderPosition, own: &OrderPosition) -> bool {
-    at.history == own.history && at.elected < own.elected
+/// Whether this log is ahead of the logs of all peers that `matter`; `None` if there is no such
+/// peer.
+fn is_ahead_of(view: &View, own: &OrderPosition, matter: fn(&PeerState) -> bool) -> Option<bool> {
+    let logs = view.group.with_logs().filter(|(state, _)| matter(state));
+    let is_behind = logs.map(|(_, at)| at.history == own.history && at.elected < own.elected);
+    is_behind.reduce(|all, it| all && it)
 }
 
-/// Whether replicas serve, and all of them have older data than this node. They may be unable to
-/// lead, for example because they do not vote.
+/// Whether every replica that this node could copy has older data. Such replicas may be unable to
+/// lead, because they do not vote or have lost their logs.
 fn is_ahead_of_donors(view: &View, own: &OrderPosition) -> bool {
-    let serving = view.group.with_logs().filter(|(state, _)| !state.is_away());
-    let mut serving = serving.peekable();
-    serving.peek().is_some() && serving.all(|(_, at)| is_behind(at, own))
+    let have_nothing = || {
+        view.group
+            .peers()
+            .all(|it| it.heard().is_some_and(has_nothing))
+    };
+    epoch::mandate(view).is_some()
+        && is_ahead_of(view, own, |it| !it.is_away()).unwrap_or_else(have_nothing)
+}
+
+/// Whether a peer has no log, and will not get one from its files. A peer that has just restarted
+/// gets the time to resume.
+pub(crate) fn has_nothing(peer: &Status) -> bool {
+    let is_new = peer.sent_at.since(Uptime(0)) < TICK * RESUME_TIMEOUT_TICKS;
+    peer.position.is_none() && !(is_new && peer.state.volume.files_of.is_some())
 }
 
 /// Whether this replica should wait to vote before it makes a full copy. That applies in a ring
