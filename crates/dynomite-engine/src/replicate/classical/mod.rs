@@ -100,7 +100,7 @@ impl Classical {
         if part.question.access == Access::Read
             && part.needs_quorum()
             && self.lacks_writes()
-            && let Some(vote) = self.best_unasked(cx.links, replica, part)
+            && let Some(vote) = self.best_unasked(Some(LinkId::STORE), cx.links, replica, part)
         {
             cx.jobs.prefer(Leg::new(id, vote));
         }
@@ -281,7 +281,7 @@ impl Classical {
                 Verdict::Wait => return,
                 Verdict::Done(answer) => return cx.finish_part(id, answer),
                 Verdict::AskAnother => {
-                    let Some(vote) = self.best_unasked(cx.links, replica, part) else {
+                    let Some(vote) = self.best_unasked(None, cx.links, replica, part) else {
                         return;
                     };
                     cx.counters.read_failover_requests += u64::from(vote != part.question.own);

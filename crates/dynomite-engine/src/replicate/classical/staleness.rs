@@ -88,9 +88,10 @@ impl Classical {
     }
 
     /// The node to read from next. Prefers up-to-date nodes, then serving nodes, then connected
-    /// nodes. Among equals the local rack comes first, then the racks after it.
+    /// nodes. Among equals the local rack comes first, then the racks after it. Never `except`.
     pub(super) fn best_unasked(
         &self,
+        except: Option<LinkId>,
         links: &Links,
         replica: &Replica,
         part: &JobPart,
@@ -100,6 +101,7 @@ impl Classical {
             (own..votes.len())
                 .chain(0..own)
                 .filter(|&vote| matches!(votes.get(vote), Some(Vote::Unsent)))
+                .filter(|&vote| Some(part.targets[vote]) != except)
         };
         let is_up = |vote: &usize| {
             links
