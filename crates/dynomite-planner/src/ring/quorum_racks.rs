@@ -206,12 +206,13 @@ impl Counted {
 
 /// Whether a node is down, and has a list of voting racks saved on its volume. The node may restart
 /// while the operator is down, and use that old list. So the other nodes' list must not get more
-/// than one change ahead of it. A node of a removed rack counts only while nothing keeps its pod
-/// from starting, because a lost zone must not block its own removal.
+/// than one change ahead of it, even if its rack no longer votes. A pod that cannot start counts only
+/// in a voting rack of the spec, because a lost zone must not block its own removal.
 fn may_return(cluster: &Cluster, node: &Node<'_>, present: &[String]) -> bool {
-    let is_expected = cluster.rack_spec(&node.rack.name).is_some() || node.is_on_its_way();
+    let rack = &node.rack.name;
+    let is_needed = cluster.rack_spec(rack).is_some() && present.contains(rack);
     let is_away = node.report.is_err() && !node.pod.is_some_and(may_run);
-    is_away && has_volume(node) && is_expected && present.contains(&node.rack.name)
+    is_away && has_volume(node) && (is_needed || node.is_on_its_way())
 }
 
 /// The list of voting racks that all nodes must have before the next change. If the nodes have two
