@@ -100,6 +100,7 @@
 //! | `outbox` | `Outbox` | effects, and the command in flight |
 //! | `comparison` | [`Comparison`] | which value wins when replicas differ; the sidecar drives it |
 //! | `archive` | [`ArchiveDuty`] | which replica uploads the log, and when; the sidecar drives it |
+//! | `copy_refusal` | [`CopyRefusal`] | why a donor refuses a copy |
 //! | `access`, `copy_memory` | | rules without state |
 //! | `effect`, `event`, `record`, [`reason`], `time` | | plain values |
 //!
@@ -116,6 +117,7 @@ mod archive;
 mod comparison;
 mod context;
 mod copy_memory;
+mod copy_refusal;
 mod desired;
 mod donor_search;
 mod drain;
@@ -147,6 +149,7 @@ pub use comparison::{
     repairable, same, settle_time, unchanged, verdict, verdict_with_leader, vote_without_key,
 };
 pub use copy_memory::{NoRoomForCopy, buffer_limit, room_for_copy};
+pub use copy_refusal::CopyRefusal;
 pub use desired::{DesiredRefusal, accept};
 pub use effect::{Addressee, Command, NodeEffect, Note};
 pub use event::{
@@ -156,7 +159,7 @@ pub use event::{
     ReplicaLink, SettingFault, Shortage, StoreInfo, StoreObservation, Unmended, VolumeUse,
     WhichData,
 };
-pub use health::{CopyRefusal, Outline};
+pub use health::Outline;
 pub use lifecycle::{Beginning, Lifecycle};
 pub use record::{
     HaltedProcesses, HeldRecord, LoadRecord, LoadStage, PreviousRecord, ProofRecord, Record,

@@ -25,7 +25,6 @@ use crate::warm_up::{Renewal, WarmUps};
 
 pub(crate) use busy_engine::BusyEngine;
 pub(crate) use checks::{check_interval, observe_engine, observe_store};
-pub use donor::CopyRefusal;
 pub(crate) use findings::Findings;
 pub(crate) use readiness::Readiness;
 pub use report::Outline;

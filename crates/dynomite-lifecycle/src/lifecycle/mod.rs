@@ -13,12 +13,13 @@ use dynomite_protocol::rescale::DesiredRescale;
 use jiff::Timestamp;
 
 use crate::context::Context;
+use crate::copy_refusal::CopyRefusal;
 use crate::desired::Desired;
 use crate::donor_search::DonorSearch;
 use crate::effect::NodeEffect;
 use crate::event::{Event, ProcessName};
 use crate::health::{
-    BusyEngine, CopyRefusal, Findings, Outline, Readiness, Shortages, SlowRequest, View, WaitLog,
+    BusyEngine, Findings, Outline, Readiness, Shortages, SlowRequest, View, WaitLog,
     check_interval, restart_failed_store,
 };
 use crate::hold::keep_down;
