@@ -330,8 +330,11 @@ fn writes_in_lost_values(both: &Comparison, decision: &Decision) -> usize {
         let writes = batch.executions.iter().filter(is_theirs);
         writes.filter(|it| it.may_name_any(&keys)).count()
     };
-    // The entries of the replaced writes may be in the part that both logs have in common.
-    let least = lost.iter().filter(|it| !both.restored.contains_key(**it));
+    // If the logs part in the middle of that merge, the replaced writes may be in their common part.
+    let is_inside = batches.first().is_some_and(|it| it.is_repetition);
+    let least = lost
+        .iter()
+        .filter(|it| is_inside && !both.restored.contains_key(**it));
     let writes: usize = batches.iter().enumerate().map(count).sum();
     writes.max(least.count())
 }

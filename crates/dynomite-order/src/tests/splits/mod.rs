@@ -229,7 +229,8 @@ impl Scene {
 fn a_healed_split_loses_only_true_conflicts() {
     for (size, count) in [(2, 30), (3, 80), (4, 50), (5, 80)] {
         let ring = Ring::new(size, None);
-        for seed in seeds(0..count) {
+        // Add seeds in which a later merge loses a value that an earlier merge has restored.
+        for seed in seeds(0..count).chain([86_048, 97_530, 105_506]) {
             let verdict = Scene::play(ring.clone(), seed);
             assert_eq!(verdict, Ok(()), "{size} replicas, seed {seed}");
         }
