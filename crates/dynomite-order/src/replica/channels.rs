@@ -221,9 +221,12 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             return LogIndex::MAX;
         }
         // If the volume keeps no log files (no backlog), keep all entries in memory, because other
-        // datacenters can catch up only from there.
-        if self.role.reader().is_none() && self.volume.as_ref().and_then(Volume::archived).is_none()
-        {
+        // datacenters can catch up only from there. A former home does so until the next home has
+        // written, because no replica can be copied before that.
+        let has_handed_over = |log: &Log| log.last_elected().term.heir().is_some();
+        let is_source =
+            self.role.reader().is_none() || self.life.log().is_some_and(has_handed_over);
+        if is_source && self.volume.as_ref().and_then(Volume::archived).is_none() {
             return LogIndex::ZERO;
         }
         // Keep everything for a remote replica that is about to make a full copy, because it will

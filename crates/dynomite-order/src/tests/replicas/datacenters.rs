@@ -294,7 +294,8 @@ impl Globe {
 fn play_seeds(forces: bool) {
     for (racks, has_volumes) in [([3, 3, 1], true), ([3, 3, 3], false), ([5, 2, 3], true)] {
         let globe = Globe::new(racks, has_volumes, None);
-        for seed in seeds(0..50) {
+        // Add a seed in which the next home loses its only replica that has read the seal.
+        for seed in seeds(0..50).chain([102_032]) {
             let schedule = chosen(&globe.troubles(forces), seed);
             assert_eq!(
                 globe.clone().play(&schedule),
