@@ -264,10 +264,18 @@ pub(crate) fn is_cut_off(peer: &Peer) -> bool {
     has_served && peer.heard().is_none() || run_that_is_alone(peer).is_some()
 }
 
-/// Whether different entries have committed in place of a stopped peer's last entries. That peer
+/// Whether this log has different entries in place of a stopped peer's last entries. That peer
 /// never joins the leader again, so the writes in its entries are lost.
 fn has_dropped_suffix(log: &Log, peer: &Status) -> bool {
-    let end = peer.position.map(|it| it.last.min(log.committed()));
+    // Uncommitted entries are lost as soon as this log has others in their place.
+    let own_end = |at: &OrderPosition| {
+        if at.last > at.committed {
+            log.last()
+        } else {
+            log.committed()
+        }
+    };
+    let end = peer.position.map(|it| it.last.min(own_end(&it)));
     if let Some(shared) = shared_with(log, peer, LogIndex::ZERO) {
         return Some(shared) < end;
     }
