@@ -125,7 +125,7 @@ impl Renewal {
             }),
             RenewalStep::Quiet(clients) => {
                 redirect_reads(cx);
-                if clients.poll(cx) {
+                if clients.poll(cx) && !is_merging(cx) {
                     self.step = RenewalStep::Standby { since: cx.now };
                 }
                 false
@@ -159,6 +159,17 @@ fn refused_writes(cx: &Context) -> Option<String> {
     let store = cx.store.last().filter(|it| unheard && complains(it))?;
     let complaint = store.facts.complaint.as_ref()?;
     Some(format!("its store refuses writes: {complaint}"))
+}
+
+/// Whether a replica is about to take over this node's unreplicated writes. The node may have
+/// accepted them in a partition, after it was told to resync.
+fn is_merging(cx: &Context) -> bool {
+    cx.order_facts().is_some_and(|facts| {
+        let lone = facts
+            .lone_writes
+            .filter(|it| it.count > 0 && it.hears_taker);
+        lone.is_some() && !facts.is_in_step() && !facts.apart
+    })
 }
 
 /// Tells the engine to send reads to another rack, which has the missed writes. The engine keeps

@@ -411,7 +411,8 @@ fn random_faults_at_dc_one_end_in_equal_stores() {
     };
     // Add seeds that reach two rare cases. In the first, a node is cut off after it has copied a
     // deposed leader's entries. In the second, a node stops after it has missed the first election.
-    let rare = [5560, 4784, 2888];
+    // In the last, a node accepts writes after it was told to copy.
+    let rare = [5560, 4784, 2888, 115_168];
     let seeds = seeds(0..SEEDS).step_by(8).chain(rare);
     expect_none(seeds.filter_map(failure).collect());
 }
@@ -421,8 +422,9 @@ fn random_faults_keep_equal_keys_of_several_databases_apart() {
     let mut checker = Checker::from_environment();
     let mut failures = Vec::new();
     // Add seed 1867, which reaches a rare case. A node reroutes a client's request to another
-    // replica, and then gets a late answer from the first replica.
-    for seed in seeds(0..16).chain([1867]) {
+    // replica, and then gets a late answer from the first replica. In seed 125,007, a leader
+    // that is cut off loses its power while it drains.
+    for seed in seeds(0..16).chain([1867, 125_007]) {
         let is_quorum = seed % 4 != 3;
         let level = if is_quorum {
             Consistency::DcQuorum
