@@ -134,7 +134,8 @@ impl Ring {
             let ongoing = pod
                 .led_alone
                 .filter(|(_, until)| self.now < *until + DETECTION_WINDOW);
-            pod.led_alone = Some((ongoing.map_or(self.now, |(since, _)| since), self.now));
+            let since = ongoing.map(|(since, _)| since).or(pod.cut_at);
+            pod.led_alone = Some((since.unwrap_or(self.now), self.now));
         }
     }
 

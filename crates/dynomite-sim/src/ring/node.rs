@@ -60,7 +60,8 @@ pub struct Node {
     /// The id of the data that the store had when the node's replication log began, and the time at
     /// which that id last changed.
     pub(super) log_base: (Option<u64>, Duration),
-    /// The start and the end of the last period in which the node led without a majority.
+    /// The start and the end of the last period in which the node led without a majority. It starts
+    /// with the node's partition, if there was one.
     pub(super) led_alone: Option<(Duration, Duration)>,
     /// When the node's last partition or freeze began.
     pub(super) parted_at: Option<Duration>,
