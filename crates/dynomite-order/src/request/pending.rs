@@ -43,6 +43,15 @@ impl Waiting {
     fn awaits_own_store(&self) -> bool {
         self.operation.allows_follower_read && !matches!(self.own, Some(OwnRead::Answered(_)))
     }
+
+    /// Fails the request with an unknown outcome, unless it has an answer or is safe to execute
+    /// again.
+    fn give_up<D: Dialect>(&mut self) {
+        if !self.operation.repeatable {
+            self.outcome
+                .get_or_insert_with(|| (LogIndex::ZERO, D::error(Failure::UnknownOutcome)));
+        }
+    }
 }
 
 /// The unanswered requests from one engine, sorted by id.
@@ -332,10 +341,18 @@ impl Pending {
 
     /// Fails the requests that have no answer, and that must not be executed twice.
     pub(crate) fn give_up_unrepeatable<D: Dialect>(&mut self) {
-        for request in self.requests().filter(|it| !it.operation.repeatable) {
-            request
-                .outcome
-                .get_or_insert_with(|| (LogIndex::ZERO, D::error(Failure::UnknownOutcome)));
+        self.requests().for_each(Waiting::give_up::<D>);
+    }
+
+    /// Fails the writes from other datacenters whose coordinators have no request id in the log.
+    /// Call this when a new copy joins a leader. The copy may include these writes, and they may
+    /// have timed out while they waited here. A leader that is an older copy would then no longer
+    /// expect their retries.
+    pub(crate) fn give_up_unrecognised<D: Dialect>(&mut self, log: &Log) {
+        for (origin, queue) in &mut self.by_origin {
+            if matches!(queue.sender, Sender::Reader(..)) && log.last_id(*origin) == 0 {
+                queue.requests.iter_mut().for_each(Waiting::give_up::<D>);
+            }
         }
     }
 
@@ -352,11 +369,7 @@ impl Pending {
         for queue in self.by_origin.values_mut() {
             let requests = queue.requests.iter_mut();
             let doubtful = requests.take_while(|it| it.operation.id <= queue.in_doubt);
-            for request in doubtful.filter(|it| !it.operation.repeatable) {
-                request
-                    .outcome
-                    .get_or_insert_with(|| (LogIndex::ZERO, D::error(Failure::UnknownOutcome)));
-            }
+            doubtful.for_each(Waiting::give_up::<D>);
         }
     }
 

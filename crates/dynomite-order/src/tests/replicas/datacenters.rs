@@ -330,6 +330,21 @@ fn a_reader_leaves_a_source_whose_backlog_has_void_entries() -> Result<(), Viola
     ])
 }
 
+/// All replicas of the last home are copies without request ids. A recent copy leads and holds a
+/// reader's retry, and then hands over to the oldest copy, whose wait has just ended.
+#[test]
+fn a_copy_passes_on_no_retry_that_the_next_leader_cannot_recognise() -> Result<(), Violation> {
+    use Trouble::{Force, Local, Switch};
+    Globe::new([5, 2, 3], true, None).play(&[
+        (Switch(2), 3),
+        (Force(1), 5),
+        (Local(2, Fault::CrashStore(1)), 5),
+        (Local(1, Fault::Isolate(1)), 22),
+        (Force(2), 80),
+        (Switch(2), 2),
+    ])
+}
+
 #[test]
 fn a_switchover_fails_no_request_and_copies_nothing() -> Result<(), Violation> {
     let mut globe = Globe::new([3, 3, 1], true, None);
