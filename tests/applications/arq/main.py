@@ -46,6 +46,8 @@ def send_until_input(send: Callable[[int], None]) -> None:
     while not select.select([sys.stdin], [], [], 0.01)[0]:
         send(count)
         count += 1
+    # Consume the line, or the last pause would end before the test lets it.
+    sys.stdin.readline()
     missing = contract.wait_for_jobs(range(count), patience=30)
     assert not missing, f"dropped: {missing}"
     print(f"result {count} jobs done, none sent again")
