@@ -55,6 +55,9 @@ pub(crate) const EARLIER_ENTRIES_TIMEOUT_TICKS: u32 = 5 * SECOND;
 /// The new term then outranks any term that this voter may have reached.
 pub(crate) const TAKEOVER: u64 = 256;
 
+/// A replica that hears of a home only from its peers waits this many ticks for its own settings,
+/// before it stands for election.
+pub(crate) const HOME_SETTINGS_TIMEOUT_TICKS: u32 = 15 * SECOND;
 /// Ticks between two heartbeats to another datacenter.
 pub(crate) const BEACON_INTERVAL_TICKS: u32 = 5;
 /// Ticks without a message after which a replica in another datacenter counts as unreachable. After

@@ -36,8 +36,8 @@ use crate::election::Outlook;
 use crate::group::Peer;
 use crate::interface::{NodeId, Protection};
 use crate::limits::{
-    HEARTBEAT_TIMEOUT_TICKS, MAX_ELECTION_TIMEOUT_TICKS, MERGE_TIMEOUT_TICKS,
-    STALE_HEARTBEAT_DELAY_TICKS, STALL_TIMEOUT_TICKS, TAKEOVER,
+    HEARTBEAT_TIMEOUT_TICKS, HOME_SETTINGS_TIMEOUT_TICKS, MAX_ELECTION_TIMEOUT_TICKS,
+    MERGE_TIMEOUT_TICKS, STALE_HEARTBEAT_DELAY_TICKS, STALL_TIMEOUT_TICKS, TAKEOVER,
 };
 use crate::log::Log;
 use crate::message::{Majority, PeerState};
@@ -226,7 +226,10 @@ pub(crate) fn candidacy(view: &View) -> Option<Term> {
     if is_running || !election.may_campaign() || !could_win(view) {
         return None;
     }
-    let wait = if !is_best(view, Peer::votes) {
+    let wait = if epoch::awaits_settings(view) {
+        // The wait is limited, because the join may have been cancelled.
+        HOME_SETTINGS_TIMEOUT_TICKS
+    } else if !is_best(view, Peer::votes) {
         HEARTBEAT_TIMEOUT_TICKS
     } else if view.group.is_majority(|it| it.has_heard_recently(view.now)) {
         0

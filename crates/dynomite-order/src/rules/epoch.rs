@@ -117,6 +117,16 @@ fn applicant(view: &View) -> Option<DatacenterId> {
     (view.config.writes_at_quorum || !merging::awaits_writes(view)).then_some(heir)
 }
 
+/// Whether a peer has joined a home in another datacenter, and this replica has not got those
+/// settings yet. If it were elected in that home's epoch, its log would seem to have the home's
+/// data.
+pub(super) fn awaits_settings(view: &View) -> bool {
+    let is_foreign = |it: Epoch| it.is_named() && it.home != view.remotes.own();
+    view.home().is_none()
+        && !in_force(view).is_named()
+        && (view.group.states()).any(|it| is_foreign(it.promised.epoch()))
+}
+
 /// Returns the term counter for a candidacy above `highest`, the highest term that any replica has
 /// reported. `None` if this replica may not campaign.
 pub(crate) fn next_counter(view: &View, highest: Term) -> Option<u64> {

@@ -59,6 +59,14 @@ impl Globe {
     /// Creates three independent rings, and then configures the first ring as the home of all
     /// three.
     fn new(racks: [usize; 3], has_volumes: bool, without: Option<Protection>) -> Self {
+        let mut globe = Self::without_home(racks, has_volumes, without);
+        globe.name_first_home(&globe.places());
+        globe.recover().unwrap();
+        (globe.judge, globe.copies) = (globe.judge.next(), 0);
+        globe
+    }
+
+    fn without_home(racks: [usize; 3], has_volumes: bool, without: Option<Protection>) -> Self {
         let sides = NAMES
             .into_iter()
             .zip(racks)
@@ -79,7 +87,6 @@ impl Globe {
             copies: 0,
         };
         for a in globe.places() {
-            globe.sides[a.0].name_home(a.1, DesiredHome::new(NAMES[0], 1, false));
             for b in globe.places().into_iter().filter(|b| b.0 > a.0) {
                 let id = CallerId(100 + globe.channels.len() as u64);
                 globe.channels.push(Channel {
@@ -90,9 +97,13 @@ impl Globe {
             }
         }
         globe.judge.allow_forks();
-        globe.recover().unwrap();
-        (globe.judge, globe.copies) = (globe.judge.next(), 0);
         globe
+    }
+
+    fn name_first_home(&mut self, places: &[Place]) {
+        for &(side, index) in places {
+            self.sides[side].name_home(index, DesiredHome::new(NAMES[0], 1, false));
+        }
     }
 
     fn places(&self) -> Vec<Place> {
@@ -559,6 +570,40 @@ fn a_switchover_waits_while_it_would_cut_a_datacenter_off() -> Result<(), Violat
     }
     globe.channels.extend(unlinked);
     globe.recover()
+}
+
+/// A ring that joins its first home, while one of its replicas has not got the new settings.
+fn join_without(late: Place) -> Result<Globe, Violation> {
+    let mut globe = Globe::without_home([3, 3, 1], true, None);
+    let mut others = globe.places();
+    others.retain(|it| *it != late);
+    globe.name_first_home(&others);
+    globe.run(3 * FAILOVER_DURATION_ROUNDS)?;
+    Ok(globe)
+}
+
+/// An entry of the home's epoch would make the log look as if it had the home's data.
+#[test]
+fn a_replica_with_late_settings_is_not_elected_in_the_epoch_of_the_home() -> Result<(), Violation> {
+    for late in (0..3).map(|index| (1, index)) {
+        let mut globe = join_without(late)?;
+        let at = globe.sides[1].facts(late.1).position.unwrap();
+        assert!(!at.elected.term.epoch().is_named(), "{late:?}: {at:?}");
+        globe.name_first_home(&[late]);
+        globe.recover()?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_replica_that_missed_a_cancelled_join_can_still_be_elected() -> Result<(), Violation> {
+    for late in 0..3 {
+        let mut globe = join_without((1, late))?;
+        (0..3).for_each(|index| globe.sides[1].name_home(index, None));
+        globe.inject(Trouble::Local(1, Fault::Isolate((late + 1) % 3)));
+        globe.run_until(|globe| globe.sides[1].facts(late).majority)?;
+    }
+    Ok(())
 }
 
 #[test]
