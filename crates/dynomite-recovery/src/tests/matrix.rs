@@ -1,6 +1,8 @@
 //! Tests copying data between every pair of store releases. Either the data must arrive intact, or
 //! the pair of releases must be rejected.
 
+mod indexes;
+
 use std::path::Path;
 use std::sync::atomic::AtomicU64;
 

@@ -2,7 +2,6 @@
 //! test fixture `Bench`.
 
 mod databases;
-mod indexes;
 mod key_tools;
 mod kvrocks;
 mod matrix;

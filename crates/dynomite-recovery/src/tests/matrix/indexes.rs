@@ -4,8 +4,8 @@
 use dynomite_api::contract::{RestoreOrder, RestoreState, RestoredDatabases};
 use dynomite_rig::{TestModule, stores};
 
-use super::bench::{self, Bench};
-use super::entry;
+use crate::tests::bench::{self, Bench};
+use crate::tests::entry;
 
 #[tokio::test]
 async fn a_restore_is_refused_before_the_store_drops_its_data() {
