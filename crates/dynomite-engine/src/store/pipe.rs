@@ -69,6 +69,8 @@ pub(super) struct Adapter {
     /// Returns the request to send instead, if any. The replacement must produce the answer that
     /// the client expects.
     pub(super) rewrite: fn(&[u8]) -> Option<Request>,
+    /// Like `rewrite`, but only for a request in a transaction. `rewrite` then gets the result.
+    pub(super) rewrite_queued: fn(&Request) -> Option<Request>,
     /// Whether the answer to a request other than a script may contain stray line breaks, and so
     /// needs a marker for its end (a fence).
     pub(super) needs_fence: fn(&[u8]) -> bool,
@@ -87,6 +89,7 @@ impl Adapter {
     fn adapt_block(self, block: &mut Block, content: &mut BlockContent) {
         let mut requests = BytesMut::with_capacity(block.requests.len());
         for request in commands(&block.requests) {
+            let request = (self.rewrite_queued)(&request).unwrap_or(request);
             let (payload, is_fenced) = self.adapt(request.raw());
             requests.extend_from_slice(&payload);
             content.needs_fence |= is_fenced;

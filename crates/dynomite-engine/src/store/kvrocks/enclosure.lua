@@ -133,6 +133,18 @@ local function build()
     return key, unpack(kept)
   end
 
+  -- In a transaction, the store's own reset fails halfway and leaves the key unreadable. A script
+  -- cannot tell whether it runs in one.
+  local function reset_digest(call, key)
+    local compression = redis.pcall('tdigest.info', key)[2]
+    if not compression then return call('tdigest.reset', key) end
+    local expiry = redis.call('pexpiretime', key)
+    redis.call('del', key)
+    local answer = call('tdigest.create', key, 'compression', compression)
+    if expiry > 0 then redis.call('pexpireat', key, expiry) end
+    return answer
+  end
+
   -- Whether a stream has at least `count` entries before an id. Reading in pages bounds the memory.
   local function has_entries_before(key, id, count)
     local from, to = '-', '(' .. id .. (id:find('%-') and '' or '-0')
@@ -189,6 +201,7 @@ local function build()
       local why = objection(may_write, name, ...)
       if why then return fail(why, 0) end
       if name == 'json.arrindex' and select('#', ...) > 2 then return search_arrays(call, fail, ...) end
+      if name == 'tdigest.reset' and select('#', ...) == 1 then return reset_digest(call, ...) end
       if name == 'siadd' or name == 'sirem' then return call(name, without_repeats(...)) end
       if name == 'xadd' or name == 'xtrim' then return call(name, with_exact_trim(name, ...)) end
       return call(name, ...)

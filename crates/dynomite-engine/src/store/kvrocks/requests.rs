@@ -16,6 +16,7 @@ use crate::store::pipe::Adapter;
 
 pub(super) const ADAPTER: Adapter = Adapter {
     rewrite,
+    rewrite_queued,
     needs_fence,
 };
 
@@ -95,6 +96,13 @@ fn rewrite(payload: &[u8]) -> Option<Request> {
         "xadd" | "xtrim" => with_exact_trim(&request),
         _ => None,
     }
+}
+
+/// Turns a `TDIGEST.RESET` in a transaction into a script, because the Lua sandbox resets the key
+/// without damaging it.
+fn rewrite_queued(request: &Request) -> Option<Request> {
+    (request.len() == 2 && request.arg_is(0, "tdigest.reset"))
+        .then(|| script("EVAL", CALL, &[request.arg(1)], request.args_from(0)))
 }
 
 /// Turns an approximate trim (`~`) into an exact trim. Kvrocks has no approximate trims, and an

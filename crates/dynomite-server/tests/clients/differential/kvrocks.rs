@@ -1,7 +1,7 @@
 //! Lists the commands that only Kvrocks has, and the cases in which a ring differs from a
 //! standalone Kvrocks.
 
-use super::commands::Likeness::{Equal, Shape};
+use super::commands::Likeness::{AnyOrder, Equal, Shape};
 use super::commands::{self, Group, all, data, name_of, session, undamaged};
 
 /// The commands for which the random requests of the Redis tests are not used with Kvrocks, each
@@ -104,6 +104,8 @@ pub(super) const GROUPS: &[Group] = &[
     data(Equal, &[
         "tdigest.add $sketch {$member}", "tdigest.create $missing [compression 50]", "tdigest.info $sketch",
         "tdigest.max $sketch", "tdigest.merge $missing (1 $sketch|2 $sketch $sketch)", "tdigest.min $sketch",
-        "tdigest.quantile $sketch 0.5", "tdigest.reset $sketch",
+        "tdigest.quantile $sketch 0.5",
     ]),
+    // `AnyOrder` keeps this command out of transactions, where it damages the bare store's key.
+    data(AnyOrder, &["tdigest.reset $sketch"]),
 ];

@@ -128,6 +128,33 @@ pub(super) fn mistakes_harm_only_their_request(grid: &Grid) {
     );
 }
 
+pub(super) fn a_reset_empties_a_digest_in_a_transaction_too(grid: &Grid) {
+    let mut client = grid.client(1);
+    client.expect(
+        "TDIGEST.CREATE {t}q COMPRESSION 50; PEXPIREAT {t}q 4102444800123",
+        "+OK; :1",
+    );
+    let empty = client.ask_text("TDIGEST.INFO {t}q");
+    let plain = "TDIGEST.RESET {t}q";
+    for request in [
+        plain,
+        &format!("EVAL return~redis.call(unpack(ARGV)) 1 {{t}}q {plain}"),
+    ] {
+        for request in [request, &format!("MULTI; {request}; EXEC")] {
+            client.expect(
+                "TDIGEST.ADD {t}q 7; TDIGEST.QUANTILE {t}q 0.5",
+                r#"+OK; *["7"]"#,
+            );
+            let answer = client.ask_text(request);
+            assert!(!answer.contains("ERR"), "{request}: {answer}");
+            client.expect("TDIGEST.INFO {t}q", &empty);
+            client.expect("PEXPIRETIME {t}q", ":4102444800123");
+        }
+    }
+    client.expect_error(&format!("{CALL} TDIGEST.RESET {{t}}none"), "does not exist");
+    client.expect("DEL {t}q", ":1");
+}
+
 pub(super) fn watches_notice_destinations(grid: &Grid) {
     let (mut client, mut other) = (grid.client(0), grid.client(1));
     other.expect("ZADD {t}from 1 a; RPUSH {t}list 1", ":1; :1");

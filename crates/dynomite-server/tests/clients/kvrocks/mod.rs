@@ -23,6 +23,7 @@ fn a_ring_of_kvrocks_serves_its_clients() {
         commands::every_command_of_the_store_is_routed_or_refused(&grid);
         commands::mistakes_harm_only_their_request(&grid);
         commands::answers_differ_from_redis_as_the_manual_says(&grid);
+        commands::a_reset_empties_a_digest_in_a_transaction_too(&grid);
         commands::watches_notice_destinations(&grid);
         commands::writes_wake_blocked_clients(&grid);
         trims::trims_keep_to_their_threshold_and_limit(&grid);

@@ -168,6 +168,7 @@ impl Redis {
         let rewrite = request_correction(info);
         links.set_adapter(rewrite.map(|rewrite| Adapter {
             rewrite,
+            rewrite_queued: |_| None,
             needs_fence: |_| false,
         }));
         Corrector::new(info)
