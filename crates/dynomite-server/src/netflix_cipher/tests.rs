@@ -11,7 +11,7 @@ use rsa::pkcs1::{EncodeRsaPrivateKey as _, LineEnding};
 use rsa::pkcs8::EncodePrivateKey as _;
 use sha1::{Digest as _, Sha1};
 
-use super::chunks::{BLOCK, ChunkCipher};
+use super::chunks::ChunkCipher;
 use super::frames::MAX_PAYLOAD;
 use super::shared_key::SharedKey;
 use super::*;
@@ -90,19 +90,6 @@ fn encrypt_unevenly(clear: &[u8], ends: &[usize]) -> BytesMut {
         start = end;
     }
     out
-}
-
-/// Whether a block of `clear` ends with the same bytes as the padding of a chunk that ends early.
-/// Either place could then be the end of that chunk, so the payload may have two valid readings.
-fn imitates_own_padding(clear: &[u8], ends: &[usize]) -> bool {
-    let bounds = [&[0], ends, &[clear.len()]].concat();
-    let buffers = || bounds.windows(2).map(|it| &clear[it[0]..it[1]]);
-    buffers().take(ends.len()).any(|short| {
-        let count = BLOCK - short.len() % BLOCK;
-        let padding = vec![u8::try_from(count).unwrap(); count];
-        let mut blocks = buffers().flat_map(|it| it.as_chunks::<BLOCK>().0);
-        blocks.any(|it| it.ends_with(&padding))
-    })
 }
 
 /// Tests the encryption against OpenSSL. The expected values come from `openssl enc -aes-128-cbc -K
@@ -229,7 +216,6 @@ fn two_possible_ends_of_a_chunk_are_not_guessed() {
     // padding.
     let clear = array(&[[&[b'a'; 6][..], &[1], &[b'b'; 60]].concat()]);
     assert_eq!(clear[15], 1);
-    assert!(imitates_own_padding(&clear, &[31]) && !imitates_own_padding(&clear, &[30]));
     let encrypted = encrypt_unevenly(&clear, &[31]);
     assert_eq!(counting_cipher().decrypt(&encrypted), None);
 }
@@ -325,10 +311,8 @@ proptest! {
             ends.extend([None, Some(at), Some(at + line)][usize::try_from(*place).unwrap()]);
             at += line + string.len() + 2;
         }
-        match counting_cipher().decrypt(&encrypt_unevenly(&clear, &ends)) {
-            Some(found) => prop_assert_eq!(found, clear),
-            None => prop_assert!(imitates_own_padding(&clear, &ends)),
-        }
+        let found = counting_cipher().decrypt(&encrypt_unevenly(&clear, &ends));
+        prop_assert_eq!(found.as_deref(), Some(&clear[..]));
     }
 
     /// Tests that a corrupted payload is either rejected or decrypted to exactly one RESP message.
