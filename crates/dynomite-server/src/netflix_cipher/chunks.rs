@@ -8,6 +8,7 @@ use aes::Aes128;
 use aes::cipher::block_padding::{NoPadding, Pkcs7};
 use aes::cipher::{BlockModeDecrypt as _, BlockModeEncrypt as _, InnerIvInit as _, KeyInit as _};
 use bytes::{BufMut as _, Bytes, BytesMut};
+use dynomite_protocol::dnode::Kind;
 use dynomite_protocol::resp::ReplyParser;
 
 use super::shared_key::CipherKey;
@@ -56,8 +57,8 @@ impl ChunkCipher {
 
     /// Decrypts a payload, and returns it if it is exactly one RESP message. That check is the only
     /// way to detect corruption, or a wrong guess of the chunk boundaries.
-    pub(super) fn decrypt(&self, encrypted: &[u8]) -> Option<Bytes> {
-        let uneven = || uneven_chunks::decrypt(self, encrypted).and_then(one_message);
+    pub(super) fn decrypt(&self, kind: Kind, encrypted: &[u8]) -> Option<Bytes> {
+        let uneven = || uneven_chunks::decrypt(self, kind, encrypted).and_then(one_message);
         let even = self.decrypt_full_chunks(encrypted).and_then(one_message);
         even.or_else(uneven)
     }

@@ -140,7 +140,9 @@ impl CipherLayer {
         };
         while let Some((mut header, mut payload)) = self.incoming.next()? {
             if header.encrypted && has_payload(header.kind) {
-                payload = cipher.decrypt(&payload).ok_or(CipherError::Payload)?;
+                payload = cipher
+                    .decrypt(header.kind, &payload)
+                    .ok_or(CipherError::Payload)?;
             }
             header.encrypted = false;
             header.payload = payload.len() as u64;

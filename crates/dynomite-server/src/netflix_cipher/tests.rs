@@ -205,8 +205,10 @@ fn a_short_chunk_is_found_wherever_it_ends() {
     let text = |length| b"text".iter().copied().cycle().take(length).collect();
     let clear = array(&[text(3), text(0), text(FULL_CHUNK * 2), text(20)]);
     for end in 1..FULL_CHUNK {
-        let found = counting_cipher().decrypt(&encrypt_unevenly(&clear, &[end]));
-        assert_eq!(found.as_deref(), Some(&clear[..]), "a chunk of {end} bytes");
+        for kind in [Kind::Request, Kind::Response] {
+            let found = counting_cipher().decrypt(kind, &encrypt_unevenly(&clear, &[end]));
+            assert_eq!(found.as_deref(), Some(&clear[..]), "a chunk of {end} bytes");
+        }
     }
 }
 
@@ -217,7 +219,23 @@ fn two_possible_ends_of_a_chunk_are_not_guessed() {
     let clear = array(&[[&[b'a'; 6][..], &[1], &[b'b'; 60]].concat()]);
     assert_eq!(clear[15], 1);
     let encrypted = encrypt_unevenly(&clear, &[31]);
-    assert_eq!(counting_cipher().decrypt(&encrypted), None);
+    for kind in [Kind::Request, Kind::Response] {
+        assert_eq!(counting_cipher().decrypt(kind, &encrypted), None);
+    }
+}
+
+#[test]
+fn a_moved_key_of_a_request_may_imitate_padding() {
+    // The key begins at byte 31, so its first chunk has one byte of padding.
+    let key = [&[b'k'; 31][..], &[1], &[b'k'; 20]].concat();
+    let clear = array(&[vec![b'c'; 15], key.clone()]);
+    assert!(clear[31..].starts_with(&key));
+    let encrypted = encrypt_unevenly(&clear, &[31]);
+    for kind in [Kind::Request, Kind::Forward] {
+        let found = counting_cipher().decrypt(kind, &encrypted);
+        assert_eq!(found.as_deref(), Some(&clear[..]));
+    }
+    assert_eq!(counting_cipher().decrypt(Kind::Response, &encrypted), None);
 }
 
 /// Generates strings that could confuse the decryption. Some imitate AES padding, RESP or message
@@ -311,7 +329,7 @@ proptest! {
             ends.extend([None, Some(at), Some(at + line)][usize::try_from(*place).unwrap()]);
             at += line + string.len() + 2;
         }
-        let found = counting_cipher().decrypt(&encrypt_unevenly(&clear, &ends));
+        let found = counting_cipher().decrypt(Kind::Request, &encrypt_unevenly(&clear, &ends));
         prop_assert_eq!(found.as_deref(), Some(&clear[..]));
     }
 
@@ -328,9 +346,11 @@ proptest! {
         if cut {
             encrypted.truncate(at / 16 * 16);
         }
-        if let Some(clear) = counting_cipher().decrypt(&encrypted) {
-            let found = dynomite_protocol::resp::reply::elements(&clear);
-            prop_assert_eq!(found.map(|it| it.len()), Some(strings.len()));
+        for kind in [Kind::Request, Kind::Response] {
+            if let Some(clear) = counting_cipher().decrypt(kind, &encrypted) {
+                let found = dynomite_protocol::resp::reply::elements(&clear);
+                prop_assert_eq!(found.map(|it| it.len()), Some(strings.len()));
+            }
         }
     }
 

@@ -8,14 +8,16 @@
 //! Only padding shows the end of a short chunk, but a bulk string may hold bytes that look like
 //! padding. The RESP structure resolves that ambiguity. Outside a bulk string, padding always ends
 //! a chunk. Inside a bulk string, padding ends a chunk only if the string cannot otherwise have its
-//! announced length.
+//! announced length. If several ends would give it that length, a request's chunk ends where a moved
+//! key would begin. An answer's chunk may end anywhere, so such an answer is refused.
 
 use bytes::{BufMut as _, BytesMut};
+use dynomite_protocol::dnode::Kind;
 
 use super::chunks::{BLOCK, ChunkCipher};
 
-/// Returns the plaintext. `None` unless exactly one division into chunks gives valid RESP.
-pub(super) fn decrypt(cipher: &ChunkCipher, encrypted: &[u8]) -> Option<BytesMut> {
+/// Returns the plaintext. `None` unless the division into chunks is certain and gives valid RESP.
+pub(super) fn decrypt(cipher: &ChunkCipher, kind: Kind, encrypted: &[u8]) -> Option<BytesMut> {
     let (blocks, []) = encrypted.as_chunks() else {
         return None;
     };
@@ -25,6 +27,7 @@ pub(super) fn decrypt(cipher: &ChunkCipher, encrypted: &[u8]) -> Option<BytesMut
         at: 0,
         chunk: 0,
     };
+    let is_request = matches!(kind, Kind::Request | Kind::Forward);
     let mut clear = BytesMut::with_capacity(encrypted.len());
     while !reader.is_at_end() {
         let start = clear.len();
@@ -32,6 +35,11 @@ pub(super) fn decrypt(cipher: &ChunkCipher, encrypted: &[u8]) -> Option<BytesMut
             clear.put_u8(reader.line_byte()?);
         }
         if let Some(length) = string_length(&clear[start..]) {
+            // A key is not moved out of a buffer that holds only its length line.
+            let may_be_moved = is_request && reader.at - reader.chunk > clear.len() - start;
+            if may_be_moved {
+                reader.skip_to_moved_string(length);
+            }
             reader.string(length, &mut clear)?;
         }
     }
@@ -134,6 +142,17 @@ impl Reader<'_> {
             && self.line_byte() == Some(b'\r')
             && self.line_byte() == Some(b'\n')
             && (self.is_at_end() || self.line_byte().is_some_and(|it| b"$*+-:".contains(&it)))
+    }
+
+    /// Skips padding at the cursor, if a bulk string of `length` bytes fits only after it.
+    fn skip_to_moved_string(&mut self, length: usize) {
+        let mut ahead = *self;
+        if ahead.skip_padding()
+            && ahead.ends_string_after(length)
+            && !self.ends_string_after(length)
+        {
+            *self = ahead;
+        }
     }
 
     /// Copies a bulk string of `length` bytes and its line end to `clear`. Only the chunk in which
