@@ -238,6 +238,16 @@ fn a_moved_key_of_a_request_may_imitate_padding() {
     assert_eq!(counting_cipher().decrypt(Kind::Response, &encrypted), None);
 }
 
+#[test]
+fn a_moved_key_of_a_request_may_imitate_the_end_of_a_string() {
+    // The key would also fit if its four bytes of padding belonged to it.
+    let key = [&[b'k'; 48][..], b"\r\n+!"].concat();
+    let clear = array(&[vec![b'c'; 12], key.clone()]);
+    assert!(clear[28..].starts_with(&key));
+    let found = counting_cipher().decrypt(Kind::Request, &encrypt_unevenly(&clear, &[28]));
+    assert_eq!(found.as_deref(), Some(&clear[..]));
+}
+
 /// Generates strings that could confuse the decryption. Some imitate AES padding, RESP or message
 /// headers, and others end near the end of an encrypted chunk.
 fn string() -> impl Strategy<Value = Vec<u8>> {

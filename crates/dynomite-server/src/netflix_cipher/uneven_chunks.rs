@@ -7,9 +7,9 @@
 //!
 //! Only padding shows the end of a short chunk, but a bulk string may hold bytes that look like
 //! padding. The RESP structure resolves that ambiguity. Outside a bulk string, padding always ends
-//! a chunk. Inside a bulk string, padding ends a chunk only if the string cannot otherwise have its
-//! announced length. If several ends would give it that length, a request's chunk ends where a moved
-//! key would begin. An answer's chunk may end anywhere, so such an answer is refused.
+//! a chunk. So does padding before a string of a request, if the string fits after it, because that
+//! is a moved key. Elsewhere in a string, padding ends a chunk only if the string cannot otherwise
+//! have its announced length. If several such ends fit, the payload is refused.
 
 use bytes::{BufMut as _, BytesMut};
 use dynomite_protocol::dnode::Kind;
@@ -144,13 +144,10 @@ impl Reader<'_> {
             && (self.is_at_end() || self.line_byte().is_some_and(|it| b"$*+-:".contains(&it)))
     }
 
-    /// Skips padding at the cursor, if a bulk string of `length` bytes fits only after it.
+    /// Skips padding at the cursor, if a bulk string of `length` bytes fits after it.
     fn skip_to_moved_string(&mut self, length: usize) {
         let mut ahead = *self;
-        if ahead.skip_padding()
-            && ahead.ends_string_after(length)
-            && !self.ends_string_after(length)
-        {
+        if ahead.skip_padding() && ahead.ends_string_after(length) {
             *self = ahead;
         }
     }
