@@ -248,6 +248,16 @@ fn a_moved_key_of_a_request_may_imitate_the_end_of_a_string() {
     assert_eq!(found.as_deref(), Some(&clear[..]));
 }
 
+#[test]
+fn a_key_that_imitates_padding_stays_in_a_chunk_that_begins_with_its_length() {
+    // The key would also fit after its first 11 bytes, if it ended where the last string ends.
+    let key = [&[11; 11][..], &[b'k'; 9]].concat();
+    let clear = array(&[vec![b'c'; 12], key, vec![b'v'; 5]]);
+    assert!(clear[23..].starts_with(b"$20\r\n"));
+    let found = counting_cipher().decrypt(Kind::Request, &encrypt_unevenly(&clear, &[23]));
+    assert_eq!(found.as_deref(), Some(&clear[..]));
+}
+
 /// Generates strings that could confuse the decryption. Some imitate AES padding, RESP or message
 /// headers, and others end near the end of an encrypted chunk.
 fn string() -> impl Strategy<Value = Vec<u8>> {

@@ -16,7 +16,8 @@ use dynomite_protocol::dnode::Kind;
 
 use super::chunks::{BLOCK, ChunkCipher};
 
-/// Returns the plaintext. `None` unless the division into chunks is certain and gives valid RESP.
+/// Returns the plaintext. `None` unless the rules above give one division into chunks, and that
+/// division gives valid RESP.
 pub(super) fn decrypt(cipher: &ChunkCipher, kind: Kind, encrypted: &[u8]) -> Option<BytesMut> {
     let (blocks, []) = encrypted.as_chunks() else {
         return None;
@@ -37,10 +38,7 @@ pub(super) fn decrypt(cipher: &ChunkCipher, kind: Kind, encrypted: &[u8]) -> Opt
         if let Some(length) = string_length(&clear[start..]) {
             // A key is not moved out of a buffer that holds only its length line.
             let may_be_moved = is_request && reader.at - reader.chunk > clear.len() - start;
-            if may_be_moved {
-                reader.skip_to_moved_string(length);
-            }
-            reader.string(length, &mut clear)?;
+            reader.string(length, may_be_moved, &mut clear)?;
         }
     }
     Some(clear)
@@ -144,18 +142,18 @@ impl Reader<'_> {
             && (self.is_at_end() || self.line_byte().is_some_and(|it| b"$*+-:".contains(&it)))
     }
 
-    /// Skips padding at the cursor, if a bulk string of `length` bytes fits after it.
-    fn skip_to_moved_string(&mut self, length: usize) {
-        let mut ahead = *self;
-        if ahead.skip_padding() && ahead.ends_string_after(length) {
-            *self = ahead;
-        }
-    }
-
     /// Copies a bulk string of `length` bytes and its line end to `clear`. Only the chunk in which
     /// the string starts may end early.
-    fn string(&mut self, mut length: usize, clear: &mut BytesMut) -> Option<()> {
-        if !self.ends_string_after(length) {
+    fn string(
+        &mut self,
+        mut length: usize,
+        may_be_moved: bool,
+        clear: &mut BytesMut,
+    ) -> Option<()> {
+        let mut moved = *self;
+        if may_be_moved && moved.skip_padding() && moved.ends_string_after(length) {
+            *self = moved;
+        } else if !self.ends_string_after(length) {
             let before = self.bytes_before_short_end(length)?;
             self.pass(before, Some(clear))?;
             self.skip_padding();
