@@ -23,8 +23,15 @@ use memchr::memmem::{self, Finder};
 use super::own::limits::REPAIR_BYTES;
 use super::{Block, commands, is_block};
 use crate::error_text::shown;
+use crate::interface::Now;
 
 const REMEDY: &str = "give all stores the same release";
+
+/// The expiry time of a key for which `PTTL` has answered `left`. The answer is older than `now`, so
+/// the sum can exceed the latest time that a store accepts.
+pub(crate) fn expiry_time(now: Now, left: u64) -> u64 {
+    (now.unix_millis + left).min(i64::MAX.unsigned_abs())
+}
 
 /// The `RESTORE` command that sets a key to a dumped value. `expiry` is in milliseconds since 1970,
 /// or 0 for no TTL.

@@ -121,6 +121,42 @@ fn a_copy_has_no_expired_fields() {
 }
 
 #[test]
+fn a_restored_key_whose_ttl_overflows_is_not_rejected() {
+    let restore = format!(
+        "redis.call('set',KEYS[1],1) redis.call('restore',KEYS[1],'{}',redis.call('dump',KEYS[1]),\
+         'replace') return redis.call('persist',KEYS[1])",
+        i64::MAX
+    );
+    for program in stores::releases() {
+        let ring = start_ring_with(&program, Shape::THREE_AT_QUORUM);
+        let leader = ring.leader();
+        let is_kept = ring.client(leader).ask(&["EVAL", &restore, "1", "k"]);
+        ring.wait_until_in_sync();
+        for rack in ring.racks() {
+            let mut store = ring.store(rack);
+            assert_eq!(store.ask(&["EXISTS", "k"]), is_kept, "{program:?}");
+            let statistics = store.ask_text("INFO commandstats");
+            let mut restores = statistics
+                .split("cmdstat_")
+                .filter(|it| it.starts_with("restore:"));
+            assert!(
+                restores.all(|it| it.contains("failed_calls=0")),
+                "{program:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_rewritten_key_survives_the_latest_expiry_time() {
+    let writes = format!(
+        "zadd z 1 a 2 b 3 c; pexpireat z {} | zremrangebylex z [a [a",
+        i64::MAX
+    );
+    check(&stores::releases(), &writes, "ZCARD z", ":2");
+}
+
+#[test]
 fn a_sorted_list_has_one_order() {
     let members: Vec<_> = (0..200).map(|it| format!("m{it}")).collect();
     let writes = format!(

@@ -8,6 +8,7 @@ use super::commands::Commands;
 use super::replies;
 use crate::interface::Now;
 use crate::rescale::work::Failure;
+use crate::store::carrier::expiry_time;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Expiry {
@@ -61,7 +62,7 @@ impl ExpiryReader {
 
     pub(super) fn read(self, now: Now, reply: &[u8]) -> Result<Expiry, Failure> {
         Ok(match Expiry::of_time(reply)? {
-            Expiry::At(left) if !self.has_absolute_times => Expiry::At(now.unix_millis + left),
+            Expiry::At(left) if !self.has_absolute_times => Expiry::At(expiry_time(now, left)),
             expiry => expiry,
         })
     }

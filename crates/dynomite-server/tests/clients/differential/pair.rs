@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 
 use dynomite_protocol::database::StoreDatabase;
-use dynomite_rig::{Answer, Connection, Store, digest, strings};
+use dynomite_rig::{Answer, Connection, Store, digest, eventually, strings};
 
 use super::commands::{Group, Likeness};
 use super::databases::DATABASES;
@@ -206,7 +206,21 @@ impl Side {
             requests.push(vec!["exec".to_owned()]);
         }
         let mut answers = self.ask_in(case.database, &[&case.setup[..], &requests].concat());
+        if case.requests.iter().any(|it| it[0] == "restore") {
+            self.wait_for_overflowed_ttls(case);
+        }
         answers.split_off(case.setup.len())
+    }
+
+    /// Waits until the store has deleted each key whose TTL overflowed in `RESTORE`. Such a key has
+    /// the expiry time 0. Reading it does not delete it; only the next active expiry cycle does.
+    fn wait_for_overflowed_ttls(&mut self, case: &Case) {
+        let read = |key: &String| vec!["pexpiretime".to_owned(), key.clone()];
+        let reads: Vec<_> = case.keys.iter().map(read).collect();
+        eventually("the key with an overflowed TTL has expired", || {
+            let times = self.ask_in(case.database, &reads);
+            times.iter().all(|it| it.to_string() != ":0")
+        });
     }
 
     /// The keyspace events since the last call, each with its pub/sub channel.

@@ -155,6 +155,25 @@ async fn a_leader_beats_both_followers_only_in_the_keys_that_it_has_written() {
 }
 
 #[tokio::test]
+async fn a_key_with_the_latest_expiry_time_is_repaired() {
+    let prepare = |led: &LedRing| {
+        let term = led.term();
+        led.write(&format!("SET key 1; PEXPIREAT key {}", i64::MAX));
+        for follower in led.ring.racks_without(led.ring.leader()) {
+            led.spoil(follower, "DEL key");
+        }
+        (term, ())
+    };
+    for server in stores::each() {
+        let Some((led, found, ())) = compared(&server, prepare).await else {
+            return;
+        };
+        assert_eq!((found.different, found.repaired), (1, 1), "{server:?}");
+        assert_eq!(led.read("GET key"), [r#""1""#; 3], "{server:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_field_returns_that_has_expired_only_at_the_followers() {
     let prepare = |led: &LedRing| {
         let term = led.term();

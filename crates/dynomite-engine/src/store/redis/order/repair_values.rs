@@ -47,7 +47,9 @@ impl RepairValues {
         let time = reply::integer(answer).and_then(|it| u64::try_from(it).ok());
         match question {
             Question::ExpiryTime => self.expiry = time.unwrap_or(0),
-            Question::TimeToLive => self.expiry = time.map_or(0, |it| it + now.unix_millis),
+            Question::TimeToLive => {
+                self.expiry = time.map_or(0, |it| carrier::expiry_time(now, it))
+            }
             Question::Value(qualified) => {
                 let (database, key) = qualified.split();
                 let command = match reply::string(answer) {
@@ -147,5 +149,17 @@ mod tests {
                 expiry.map(|it| carrier::restore(b"k", b"v", it))
             );
         }
+    }
+
+    #[test]
+    fn the_longest_ttl_gives_an_expiry_time_that_a_store_accepts() {
+        let now = Now {
+            unix_millis: 7,
+            ..Now::default()
+        };
+        let mut values = RepairValues::default();
+        let left = format!(":{}\r\n", i64::MAX - 6);
+        values.take_answer(now, Question::TimeToLive, &left.into());
+        assert_eq!(i64::try_from(values.expiry), Ok(i64::MAX));
     }
 }

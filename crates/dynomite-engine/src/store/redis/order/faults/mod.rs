@@ -86,7 +86,7 @@ impl Corrector {
     pub(super) fn correct(
         &mut self,
         database: Database,
-        effect: Request,
+        mut effect: Request,
         mut pass: impl FnMut(Request),
     ) {
         // Fast path for commands such as `SET`. No command in the table of bugs has a name of three
@@ -102,9 +102,12 @@ impl Corrector {
         for fault in &self.faults {
             if is_any(&effect, fault.effects)
                 && (self.has_field_lifetimes || !fault.needs_field_lifetimes)
-                && (fault.correction)(&effect, &mut self.doubts) == Verdict::Drop
             {
-                return;
+                match (fault.correction)(&effect, &mut self.doubts) {
+                    Verdict::Keep => {}
+                    Verdict::Drop => return,
+                    Verdict::Replace(correct) => effect = correct,
+                }
             }
         }
         if !self.doubts.supersede(&effect) {

@@ -57,7 +57,8 @@ function restate.value(key)
     call('SET', key, '')
     call('DEL', key)
   else
-    local left = call('PTTL', key)
+    -- `RESTORE` adds the current time to the rounded TTL, and loses the key if that overflows.
+    local left = math.min(call('PTTL', key), 2 ^ 63 - 2 ^ 43)
     call('RESTORE', key, left < 0 and 0 or digits(math.max(left, 1)), call('DUMP', key), 'REPLACE')
   end
 end

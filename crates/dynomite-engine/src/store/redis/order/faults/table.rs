@@ -26,10 +26,12 @@ pub(super) struct Fault {
 }
 
 /// Whether the followers get a command that the leader's store has replicated.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(super) enum Verdict {
     Keep,
     Drop,
+    /// The followers get this command instead.
+    Replace(Request),
 }
 
 impl Fault {
@@ -164,6 +166,22 @@ pub(super) const FAULTS: &[Fault] = &[
                 }
             }
             Verdict::Keep
+        },
+    },
+    // `RESTORE` does not check whether its TTL overflows. Some builds then keep the key until their
+    // next active expiry cycle, and replicate a negative expiry time, which no store accepts. So
+    // let the followers keep the key until the leader deletes it, and rewrite the append-only file.
+    // Test: a_restored_key_whose_ttl_overflows_is_not_rejected
+    Fault {
+        since: &[(Redis, (7, 0)), (Valkey, (7, 2))],
+        effects: &["restore"],
+        needs_field_lifetimes: false,
+        correction: |effect, doubts| {
+            if !effect.arg(2).starts_with(b"-") {
+                return Verdict::Keep;
+            }
+            doubts.add_file();
+            Verdict::Replace(effect.with_arg(2, i64::MAX.to_string().as_bytes()))
         },
     },
     // Rewrite the result of `SORT`, because each store sorts for itself and may get a different
