@@ -56,6 +56,13 @@ pub(crate) enum Standing {
     Behind,
 }
 
+/// Whether this node's files count against a donor that lacks their writes. They do not count if
+/// the home's data or a backup is to replace them.
+pub(crate) fn may_have_last_copy(cx: &Context) -> bool {
+    let is_replaced = cx.follows_home() || cx.desired.get().is_some_and(|it| it.hold.is_some());
+    files(cx).is_some() && !is_replaced
+}
+
 pub(crate) fn standing(cx: &Context, donor: &DonorObservation) -> Standing {
     let order = donor
         .order
@@ -67,8 +74,7 @@ pub(crate) fn standing(cx: &Context, donor: &DonorObservation) -> Standing {
     let is_behind = order
         .position
         .is_none_or(|it| it.history == own.position.history && it.elected < own.rank());
-    let is_replaced = cx.follows_home() || cx.desired.get().is_some_and(|it| it.hold.is_some());
-    match (is_behind && !is_replaced, order.majority) {
+    match (is_behind && may_have_last_copy(cx), order.majority) {
         (false, _) => Standing::Sufficient,
         (true, true) => Standing::CatchingUp,
         (true, false) => Standing::Behind,

@@ -203,7 +203,7 @@ impl WarmUp {
     }
 
     /// Handles a donor whose sidecar refused the replication or was unreachable.
-    pub(crate) fn handle_refusal(&self, cx: &Context, donor: &str, why: String) -> Outcome {
+    pub(crate) fn handle_refusal(&mut self, cx: &Context, donor: &str, why: String) -> Outcome {
         let may_resume = self.followed && self.has_just_seen_donor(cx);
         let has_left = matches!(self.step, Step::Detach { .. });
         if self.donor.name != donor || may_resume || has_left {

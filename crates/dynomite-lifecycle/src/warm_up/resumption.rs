@@ -26,15 +26,17 @@ impl WarmUp {
     /// Gives up the donor, unless the node can resume without it. A donor that refuses only because
     /// it needs a copy itself still shows that the token serves, and this node's files may have the
     /// only log. The other donors are tried first, because their reports say more.
-    pub(super) fn handle_unavailable_donor(&self, cx: &Context, why: String) -> Outcome {
-        let may_resume = || {
-            why.contains(&CopyRefusal::NeedsCopy.to_string())
-                && self.attempt >= cx.desired.donors_in_round()
-                && cx.record.why_copy(&cx.desired).is_none()
-                && !cx.desired.recovers_from_disk()
-        };
+    pub(super) fn handle_unavailable_donor(&mut self, cx: &Context, why: String) -> Outcome {
+        let is_last_resort = why.contains(&CopyRefusal::NeedsCopy.to_string())
+            && self.attempt >= cx.desired.donors_in_round();
+        let is_ahead = durability::may_have_last_copy(cx);
+        let may_resume = is_ahead
+            || cx.record.why_copy(&cx.desired).is_none() && !cx.desired.recovers_from_disk();
         match self.step {
-            Step::Connect if may_resume() => Outcome::Advance(Step::Resume { is_asked: false }),
+            Step::Connect if is_last_resort && may_resume => {
+                self.is_ahead = is_ahead;
+                Outcome::Advance(Step::Resume { is_asked: false })
+            }
             // The refused request fails afterwards too.
             Step::Resume { .. } => Outcome::Stay,
             _ => Outcome::Fail(reason::DONOR_UNAVAILABLE, why),

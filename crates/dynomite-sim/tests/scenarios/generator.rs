@@ -56,6 +56,24 @@ fn durable_rings_keep_every_write_through_partitions() {
 }
 
 #[test]
+fn a_durable_leader_keeps_its_files_if_all_followers_have_lost_their_logs() {
+    let shape = json!({"is_durable": true, "has_search": true, "is_reckless": true});
+    let faults = [
+        json!({"Delete": "Leader"}),
+        json!({"Kill": ["Leader", "Pod"]}),
+    ];
+    for (seed, fault) in (0..4).zip(faults.iter().cycle()) {
+        let steps =
+            ["Reject".into(), fault.clone()].map(|it| json!({"action": it, "pause_ms": 300}));
+        let schedule = json!({"seed": seed, "shape": shape, "steps": steps});
+        let found = run(&schedule.to_string().parse().unwrap(), Without::Nothing);
+        assert_eq!(found.failure, None, "{schedule}");
+        let loss = (found.log.iter()).find(|it| it.contains("the status records"));
+        assert_eq!(loss, None, "{schedule}");
+    }
+}
+
+#[test]
 fn schedules_that_found_faults() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/schedules");
     let files = fs::read_dir(folder).unwrap().map(|it| it.unwrap().path());
