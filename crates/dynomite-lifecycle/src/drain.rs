@@ -31,8 +31,9 @@ const YIELD_TIMEOUT: Duration = Duration::from_secs(3);
 /// the volume records which writes the node has, so a recovery after a loss of all replicas would
 /// ignore them.
 const REWRITE_TIMEOUT: Duration = Duration::from_secs(15);
-/// After this long, an engine that does not go to standby is stopped anyway.
-const STANDBY_TIMEOUT: Duration = Duration::from_secs(1);
+/// After this long, an engine that does not go to standby is stopped anyway. The shutdown then
+/// counts as a crash, so this must allow for a machine on which many pods stop at once.
+const STANDBY_TIMEOUT: Duration = Duration::from_secs(5);
 /// This long after the shutdown begins, the node stops trying to pass its unreplicated `DC_ONE`
 /// writes to another replica. The store needs the rest of the pod's grace period to save.
 const MERGE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,7 +1,7 @@
 //! Tests how a node saves its *account*, the record of which writes its files hold, and how a
 //! restarted sidecar reports that record.
 
-use crate::world::{self, World, desired};
+use crate::world::{self, STEP_MS, World, desired};
 use dynomite_api::contract::{Account, Permission, Persistence, ProofKind, Unproven};
 use dynomite_lifecycle::{Event, ProcessName, Record};
 
@@ -77,6 +77,25 @@ fn a_node_that_leaves_in_order_notes_its_last_write() {
     world.ring.reachable = false;
     world.steps(20);
     assert_eq!(noted(&world), account, "its successor says so");
+}
+
+#[test]
+fn a_shutdown_waits_for_a_slow_engine_but_not_for_a_hung_one() {
+    for (silence_ms, is_clean) in [(3_000, true), (8_000, false)] {
+        let mut world = serving();
+        world.log.clear();
+        world.send(Event::Terminate);
+        world.until("the engine is told to stand by", |world| {
+            world.log.iter().any(|it| it.contains("Standby"))
+        });
+        world.engine_slow = true;
+        world.steps(u64::try_from(silence_ms / STEP_MS).expect("positive"));
+        assert_eq!(world.exited, !is_clean, "after {silence_ms} ms");
+        world.engine_slow = false;
+        world.until("it ends", |world| world.exited);
+        let account = world.record.account.expect("it is noted");
+        assert_eq!(account.complete, is_clean, "after {silence_ms} ms");
+    }
 }
 
 #[test]
