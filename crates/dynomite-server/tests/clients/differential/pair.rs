@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 
 use dynomite_protocol::database::StoreDatabase;
-use dynomite_rig::{Answer, Connection, Store, digest, eventually, strings};
+use dynomite_rig::{Answer, Connection, Store, digest, strings};
 
 use super::commands::{Group, Likeness};
 use super::databases::DATABASES;
@@ -88,12 +88,29 @@ impl<'a> Pair<'a> {
     /// Runs a test case on the ring and on the standalone store. The error describes how the
     /// results differ.
     pub(super) fn compare(&mut self, group: &Group, case: &Case) -> Result<(), String> {
+        let is_restore = case.requests.iter().any(|it| it[0] == "restore");
+        if is_restore {
+            self.set_active_expiry(false);
+        }
         let result = self.compare_answers(group, case);
         for side in [&mut self.ring, &mut self.bare] {
             side.clean_up(group, case);
             side.take_events();
         }
+        if is_restore {
+            self.set_active_expiry(true);
+        }
         result
+    }
+
+    /// A key whose TTL has overflowed in `RESTORE` lives until a store's next active expiry cycle.
+    /// That cycle would delete it on one side before the other, and it crashes Valkey 8.1.
+    fn set_active_expiry(&mut self, is_on: bool) {
+        let request = format!("debug set-active-expire {}", u8::from(is_on));
+        for node in self.grid.all() {
+            self.grid.store(node).ask_text(&request);
+        }
+        self.bare.stores[0].ask_text(&request);
     }
 
     fn compare_answers(&mut self, group: &Group, case: &Case) -> Result<(), String> {
@@ -206,21 +223,7 @@ impl Side {
             requests.push(vec!["exec".to_owned()]);
         }
         let mut answers = self.ask_in(case.database, &[&case.setup[..], &requests].concat());
-        if case.requests.iter().any(|it| it[0] == "restore") {
-            self.wait_for_overflowed_ttls(case);
-        }
         answers.split_off(case.setup.len())
-    }
-
-    /// Waits until the store has deleted each key whose TTL overflowed in `RESTORE`. Such a key has
-    /// the expiry time 0. Reading it does not delete it; only the next active expiry cycle does.
-    fn wait_for_overflowed_ttls(&mut self, case: &Case) {
-        let read = |key: &String| vec!["pexpiretime".to_owned(), key.clone()];
-        let reads: Vec<_> = case.keys.iter().map(read).collect();
-        eventually("the key with an overflowed TTL has expired", || {
-            let times = self.ask_in(case.database, &reads);
-            times.iter().all(|it| it.to_string() != ":0")
-        });
     }
 
     /// The keyspace events since the last call, each with its pub/sub channel.
