@@ -48,7 +48,7 @@ impl RepairValues {
         match question {
             Question::ExpiryTime => self.expiry = time.unwrap_or(0),
             Question::TimeToLive => {
-                self.expiry = time.map_or(0, |it| carrier::expiry_time(now, it))
+                self.expiry = time.map_or(0, |it| carrier::expiry_time(now, it));
             }
             Question::Value(qualified) => {
                 let (database, key) = qualified.split();
