@@ -18,7 +18,7 @@ use crate::copy_refusal::CopyRefusal;
 use crate::durability;
 use crate::effect::{Command, Why};
 use crate::event::StoreInfo;
-use crate::proof::RESUME_TIMEOUT;
+use crate::proof::{RESUME_TIMEOUT, usable_grant};
 use crate::reason;
 use crate::time::elapsed;
 
@@ -55,12 +55,19 @@ impl WarmUp {
         if !cx.outbox.is_exposed() {
             return ask(cx, Command::Expose);
         }
+        let has_grant = (cx.store.last()).is_some_and(|it| usable_grant(cx, it).is_some());
         let facts = cx.order_facts().filter(|_| is_asked);
         match facts.and_then(|it| it.resumption.clone()) {
             Some(Resumption::CaughtUp { done }) => Outcome::Resumed(done),
             Some(Resumption::Refused { why }) => Outcome::NotResumed(why),
             _ if cx.desired.is_classical() => {
                 Outcome::NotResumed("its ring no longer has leaders".to_owned())
+            }
+            // A grant means that no replica serves, so waiting for a leader only prolongs the outage.
+            // Another replica could also finish its own resumption meanwhile, and both would serve.
+            Some(Resumption::Running { .. }) if has_grant => {
+                let message = "the node stops resuming, because it may serve its own data";
+                Outcome::Abort(reason::RESUMING, message.to_owned())
             }
             Some(Resumption::Running { .. }) => Outcome::Stay,
             None if elapsed(cx.now, self.progress.at) < RESUME_TIMEOUT => ask(cx, Command::Resume),

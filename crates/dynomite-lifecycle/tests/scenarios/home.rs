@@ -3,8 +3,8 @@
 
 use dynomite_api::Token;
 use dynomite_api::contract::{
-    DatacenterId, DesiredHome, DesiredWriteOrder, Donor, Epoch, HomeFacts, HomeRole, OrderFacts,
-    OrderPosition, ProofKind,
+    DatacenterId, DesiredHome, DesiredWriteOrder, Donor, Epoch, Grant, HomeFacts, HomeRole,
+    OrderFacts, OrderPosition, ProofKind,
 };
 use dynomite_lifecycle::CopyRefusal;
 use dynomite_protocol::order::Resumption;
@@ -83,8 +83,8 @@ fn a_cut_outside_the_log_of_the_home_proves_nothing() {
     assert_eq!(kind(&world), ProofKind::Unproven);
 }
 
-#[test]
-fn a_follower_resumes_without_any_donor() {
+/// A follower whose pod has just been replaced, and whose engine will report `resumption`.
+fn restarted_follower(resumption: Resumption) -> World {
     let mut world = follower();
     facts(&mut world).resumable = true;
     world.until("a position in its files", |it| {
@@ -94,15 +94,33 @@ fn a_follower_resumes_without_any_donor() {
     world.steps(50);
     (world.is_fed, world.ring.reachable) = (true, false);
     facts(&mut world).position = world.ring.position;
-    facts(&mut world).resumption = Some(Resumption::CaughtUp { done: 0 });
+    facts(&mut world).resumption = Some(resumption);
     world.desire(|it| it.donors.clear());
     world.leaves();
     world.pod_is_replaced();
+    world
+}
+
+#[test]
+fn a_follower_resumes_without_any_donor() {
+    let mut world = restarted_follower(Resumption::CaughtUp { done: 0 });
     world.until_ready();
     assert_eq!(
         world.outline().last_warm_up.expect("it warmed up").reason,
         "Resumed"
     );
+}
+
+#[test]
+fn a_grant_ends_a_resumption_that_waits_for_a_leader() {
+    let mut world = restarted_follower(Resumption::Running { done: 0, left: 0 });
+    world.until("a resumption", |it| ordered(it, "Resume") > 0);
+    world.desire(|it| {
+        it.log.home = DesiredHome::new(&it.node.datacenter, 2, true);
+        let pod_uid = it.node.pod_uid.clone();
+        it.grant = Some(Grant::AcceptLocal { pod_uid });
+    });
+    world.until("a proof", |it| kind(it) == ProofKind::AcceptedLocal);
 }
 
 #[test]

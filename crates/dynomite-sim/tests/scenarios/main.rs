@@ -94,6 +94,9 @@ fn seeds_that_found_faults() {
         (Scenario::Splits, 1_799_150_092),
         // A terminating pod needs the new address of a replica that has restarted.
         (Scenario::AllDeleted, 1_799_150_027),
+        // A ring is promoted while all its nodes resume. One node gets a grant, and another node
+        // finishes its resumption before that grant is used.
+        (Scenario::Databases, 1_799_551_242),
     ] {
         if let Err(broken) = run(scenario, seed, Without::Nothing) {
             panic!("{broken}");

@@ -55,6 +55,7 @@ Command::Resume => assert!(self.is_fed, "only a store that its engine feeds can 
                 store.role = StoreRole::Primary;
                 store.copied_at = None;
                 store.history = history;
+                self.is_fed &= command != Command::Detach;
             }
             Command::Provide { which, .. } => {
                 let data = match which {
