@@ -315,6 +315,8 @@ fn by_database(keys: &[Key]) -> impl Iterator<Item = &[Key]> {
 }
 
 fn vote_for_value(digest: String, detail: ValueDetail, expiry: i64, now: i64) -> KeyVote {
+    // Lua rounds the latest expiry times up to 2^63, which a store on x86 returns as `i64::MIN`.
+    let expiry = if expiry == i64::MIN { i64::MAX } else { expiry };
     let expires_at = (expiry >= 0).then_some(expiry);
     if expires_at.is_some_and(|at| at < now.saturating_add(MIN_TTL_MS)) {
         return KeyVote::Unknown;

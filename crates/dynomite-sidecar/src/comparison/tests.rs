@@ -325,6 +325,19 @@ async fn a_majority_repairs_the_third_replica_for_all_types_and_encodings() {
 }
 
 #[tokio::test]
+async fn a_repair_keeps_the_latest_expiry_time() {
+    for server in stores::each() {
+        let replicas = TestReplicas::new((0..3).map(|_| Store::start(&server, &[])).collect());
+        for at in [1, 2] {
+            replicas.at(at, &["SET", "key", "1", "PXAT", &i64::MAX.to_string()]);
+        }
+        assert_eq!(replicas.compare(1, true).await.repaired, 1, "{server:?}");
+        let has_ttl: bool = replicas.0[0].store.ask(&[b"PERSIST", b"key"]);
+        assert!(has_ttl, "{server:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_modules_value_is_compared_by_its_content() {
     let Some(server) = stores::first() else {
         return;
