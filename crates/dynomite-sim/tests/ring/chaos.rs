@@ -564,7 +564,10 @@ fn the_wait_for_a_majority_is_needed() {
 }
 
 #[test]
-fn the_comparison_of_positions_in_a_vote_is_needed() {
+fn the_comparison_of_positions_in_a_vote_is_needed_in_long_runs() {
+    let Some(()) = test_tier::only_long() else {
+        return;
+    };
     expect_needed(Protection::Order(Rule::Replay), Checker::from_environment());
 }
 

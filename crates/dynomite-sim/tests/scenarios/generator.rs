@@ -1,5 +1,5 @@
-//! Tests the ring with randomly generated schedules of faults. Runs the first few seeds, and the
-//! minimised schedules that reproduce earlier bugs.
+//! Tests the ring with randomly generated schedules of faults. Runs the first few seeds. A long
+//! run adds the minimised schedules that reproduce earlier bugs.
 
 use std::fs;
 use std::path::Path;
@@ -37,14 +37,19 @@ fn expect_none_fails(schedules: impl Iterator<Item = Schedule>) {
     );
 }
 
+fn every_second_schedule(first: u64) -> impl Iterator<Item = Schedule> {
+    let end = if test_tier::is_long() { 60 } else { 20 };
+    (first..end).step_by(2).map(Schedule::of_seed)
+}
+
 #[test]
 fn even_seeds() {
-    expect_none_fails((0..60).step_by(2).map(Schedule::of_seed));
+    expect_none_fails(every_second_schedule(0));
 }
 
 #[test]
 fn odd_seeds() {
-    expect_none_fails((1..60).step_by(2).map(Schedule::of_seed));
+    expect_none_fails(every_second_schedule(1));
 }
 
 #[test]
@@ -74,7 +79,10 @@ fn a_durable_leader_keeps_its_files_if_all_followers_have_lost_their_logs() {
 }
 
 #[test]
-fn schedules_that_found_faults() {
+fn schedules_that_found_faults_in_long_runs() {
+    let Some(()) = test_tier::only_long() else {
+        return;
+    };
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/schedules");
     let files = fs::read_dir(folder).unwrap().map(|it| it.unwrap().path());
     let read = |file| fs::read_to_string(&file).unwrap().parse().unwrap();

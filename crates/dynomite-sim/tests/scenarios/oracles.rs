@@ -88,7 +88,10 @@ fn a_durable_ring_needs_each_of_its_rules() {
 }
 
 #[test]
-fn planned_steps_need_each_rule_that_keeps_writes_at_dc_one() {
+fn planned_steps_need_each_rule_that_keeps_writes_at_dc_one_in_long_runs() {
+    let Some(()) = test_tier::only_long() else {
+        return;
+    };
     // Try many seeds, because only one seed in a dozen needs the operator's rule about unreplicated
     // writes. Any change to the elections changes which seeds those are.
     for (without, seeds) in [(Without::Drain, 1..10), (Without::LoneWrites, 18..100)] {
