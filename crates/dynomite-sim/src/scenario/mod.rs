@@ -531,8 +531,8 @@ fn crash_after_every_action(seed: u64, without: Without) -> Result<FinishedRun, 
         conclude(scenario, seed, &mut world, went)
     };
     let whole = attempt(None)?;
-    // To save time, seeds 1 and 2 crash after the odd actions, and seeds 3 and 4 after the even
-    // actions.
+    // CI runs seeds 1 to 4. To save time, seeds 1 and 2 crash after the odd actions, and seeds 3
+    // and 4 after the even actions.
     let is_own = |k: &usize| seed > 4 || k.is_multiple_of(2) == (seed > 2);
     for k in (1..=whole.actions).filter(is_own) {
         let finished = attempt(Some(k))?;

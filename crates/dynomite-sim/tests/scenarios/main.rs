@@ -34,17 +34,8 @@ fn seeds(scenario: Scenario, usual: &[u64]) {
 }
 
 #[test]
-fn crash_after_every_action_in_long_runs() {
-    let Some(()) = test_tier::only_long() else {
-        return;
-    };
-    // The usual seeds run beside the new ones, because CI does not run them.
-    let usual = [1, 3];
-    let new = at_each_level(Scenario::CrashAfterEveryAction, &usual);
-    for seed in usual
-        .into_iter()
-        .chain(new.filter(|it| !usual.contains(it)))
-    {
+fn crash_after_every_action() {
+    for seed in at_each_level(Scenario::CrashAfterEveryAction, &[1, 3]) {
         match run(Scenario::CrashAfterEveryAction, seed, Without::Nothing) {
             Ok(finished) => assert!(finished.actions > 20, "too little happened"),
             Err(broken) => panic!("{broken}"),
