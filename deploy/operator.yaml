@@ -17,7 +17,7 @@ metadata:
   labels:
     app.kubernetes.io/name: dynomite-operator
     app.kubernetes.io/instance: dynomite-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
 # The operator's pod asks for its token itself.
 automountServiceAccountToken: false
 ---
@@ -28,7 +28,7 @@ metadata:
   labels:
     app.kubernetes.io/name: dynomite-operator
     app.kubernetes.io/instance: dynomite-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
 rules:
   - apiGroups: [dynomite.io]
     resources: [dynomiteclusters]
@@ -106,7 +106,7 @@ metadata:
   labels:
     app.kubernetes.io/name: dynomite-operator
     app.kubernetes.io/instance: dynomite-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [dynomite.io]
@@ -127,7 +127,7 @@ metadata:
   labels:
     app.kubernetes.io/name: dynomite-operator
     app.kubernetes.io/instance: dynomite-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -146,7 +146,7 @@ metadata:
   labels:
     app.kubernetes.io/name: dynomite-operator
     app.kubernetes.io/instance: dynomite-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
     servicebinding.io/controller: "true"
 rules:
   - apiGroups: [dynomite.io]
@@ -160,7 +160,7 @@ metadata:
   labels:
     app.kubernetes.io/name: dynomite-operator
     app.kubernetes.io/instance: dynomite-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -179,7 +179,7 @@ metadata:
   labels:
     app.kubernetes.io/name: dynomite-operator
     app.kubernetes.io/instance: dynomite-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
 rules:
   # The name of a new object is not known yet when its creation is allowed.
   - apiGroups: [coordination.k8s.io]
@@ -198,7 +198,7 @@ metadata:
   labels:
     app.kubernetes.io/name: dynomite-operator
     app.kubernetes.io/instance: dynomite-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -216,7 +216,7 @@ metadata:
   labels:
     app.kubernetes.io/name: dynomite-operator
     app.kubernetes.io/instance: dynomite-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
 spec:
   selector:
     app.kubernetes.io/name: dynomite-operator
@@ -234,7 +234,7 @@ metadata:
   labels:
     app.kubernetes.io/name: dynomite-operator
     app.kubernetes.io/instance: dynomite-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
 spec:
   replicas: 1
   selector:
