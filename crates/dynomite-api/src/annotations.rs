@@ -36,6 +36,9 @@ pub const ANNOTATION_TOKEN: &str = "dynomite.io/token";
 pub const ANNOTATION_GROUPS: &str = "dynomite.io/groups";
 /// Annotation on a `PersistentVolumeClaim`: the hash tag that its keys were placed with.
 pub const ANNOTATION_HASH_TAG: &str = "dynomite.io/hash-tag";
+/// Annotation on a `PersistentVolumeClaim`: the ring's last home, and the restores that have
+/// replaced its data, as JSON.
+pub const ANNOTATION_PROVENANCE: &str = "dynomite.io/provenance";
 /// Annotation that says which kind of store the ring uses; absent for `redis`. It is set on volume
 /// claims, on pods, and on the `ConfigMap` that records the ring's tokens.
 pub const ANNOTATION_STORE_KIND: &str = "dynomite.io/store-kind";
@@ -69,7 +72,7 @@ pub const ANNOTATION_BACKUP: &str = "dynomite.io/backup";
 /// Annotation on a `DynomiteCluster`, set by an administrator: start a restore. The value is the
 /// name of a `DynomiteBackup`, the directory of a backup, `latest`, or a time, which selects the
 /// newest backup as of that time. The operator removes the annotation once the `DynomiteRestore`
-/// exists.
+/// exists. Each value restores the ring once.
 pub const ANNOTATION_RESTORE: &str = "dynomite.io/restore";
 /// Annotation on a `DynomiteRestore`, set by an administrator: load the backup again for a token
 /// that has lost the restored data after it began to serve. The restore's status message tells you

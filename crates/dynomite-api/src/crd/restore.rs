@@ -26,7 +26,7 @@ pub const RESTORE_FINALIZER: &str = "dynomite.io/restore";
     status = "DynomiteRestoreStatus",
     derive = "PartialEq",
     derive = "Default",
-    doc = "A restore of a DynomiteCluster. A ring has one at a time; clients are not served while the data is exchanged.",
+    doc = "A restore of a DynomiteCluster. A ring has one at a time; clients are not served while the data is exchanged. A restore runs once for each name and spec, even if it is deleted and created again.",
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.cluster"),
     printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase"),
     printcolumn(name = "Tokens", type_ = "string", json_path = ".status.progress"),
@@ -50,6 +50,8 @@ pub const RESTORE_FINALIZER: &str = "dynomite.io/restore";
     )
 )]
 #[serde(rename_all = "camelCase")]
+// The operator stores a digest of this spec. So a new field must not be serialised while it has its
+// default, or finished restores would look new.
 #[x_kube(
     validation = Rule::new("self.from == oldSelf.from").message("from cannot be changed: create another DynomiteRestore"),
     validation = Rule::new("has(self.store) == has(oldSelf.store) && (!has(self.store) || self.store == oldSelf.store)").message("store cannot be changed: create another DynomiteRestore"),

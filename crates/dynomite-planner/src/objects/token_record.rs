@@ -11,6 +11,7 @@ use super::{pairs, seal};
 use crate::observed::{Observed, store_kind};
 use crate::ring::Ring;
 use crate::ring::hash_tag::{self, PLACEMENT_KEY};
+use crate::ring::provenance::PROVENANCE_KEY;
 use crate::ring::recreated_ring::ignores_old_record;
 use crate::ring::rescale::Record;
 use crate::ring::tokens::{self, LAST_SERVED_KEY, LastServed, RECORD_KEY};
@@ -75,6 +76,8 @@ fn build(
         tokens::entry(cluster, observed, LAST_SERVED_KEY).map(str::to_owned)
     };
     data.extend(last.map(|text| (LAST_SERVED_KEY.to_owned(), text)));
+    let provenance = ring.tokens.provenance.clone();
+    data.extend(provenance.map(|text| (PROVENANCE_KEY.to_owned(), text)));
     let mut annotations = metadata::annotations();
     annotations.extend(store_kind::annotation(cluster));
     if let Some(since) = served_since {

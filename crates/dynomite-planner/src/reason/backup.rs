@@ -30,8 +30,8 @@ pub(crate) const CREDENTIALS_UNKNOWN: &str = "CredentialsUnknown";
 pub(crate) const DATA_LOST: &str = "DataLost";
 /// The backup is not compatible with this ring. The message says why.
 pub(crate) const DOES_NOT_FIT: &str = "DoesNotFit";
-/// This restore has already run, and its status was lost since. It does not run again, because that
-/// would discard the writes made after it. To repeat it, create another `DynomiteRestore`.
+/// A restore with this name and spec has already run. It does not run again, because that would
+/// discard the writes made after it. To repeat it, create a `DynomiteRestore` with a new name.
 pub(crate) const DONE_BEFORE: &str = "DoneBefore";
 /// The operator cannot parse a node's description of its snapshot, which it needs for the backup's
 /// manifest.

@@ -95,7 +95,7 @@ pub(crate) const RETENTION_WAITS: &str = "RetentionWaits";
 /// being restored.
 pub(crate) const RETENTION_INCOMPLETE: &str = "RetentionIncomplete";
 /// Warning: a restore request by annotation was refused. The annotation is invalid, or that restore
-/// is being aborted.
+/// has already run or is being aborted.
 pub(crate) const RESTORE_REFUSED: &str = "RestoreRefused";
 /// Warning: the ring stops serving clients while a restore replaces its data.
 pub(crate) const RING_HELD: &str = "RingHeld";

@@ -96,6 +96,9 @@ pub(crate) const HOME_EMPTY: &str = "HomeEmpty";
 /// `spec.home` has not taken effect yet. It waits for a node that is too old, unreachable or
 /// behind, for the end of a rescale, or for a copy of the home.
 pub(crate) const HOME_HELD_BACK: &str = "HomeHeldBack";
+/// A ring that was linked to other datacenters was created again without `spec.home`. It does not
+/// start until its spec names a home, because it would be a second primary.
+pub(crate) const HOME_MISSING: &str = "HomeMissing";
 /// `spec.home` is outdated: it differs from the actual home in `status.home`.
 pub(crate) const HOME_SPEC_STALE: &str = "HomeSpecStale";
 /// A follower ring cannot reach a home that has a quorum. All writes fail, except those that the

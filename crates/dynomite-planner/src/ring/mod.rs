@@ -14,6 +14,7 @@
 //! - `modules`: which Redis modules new pods get
 //! - `tokens`, `hash_tag`, `rescale`, `databases`, `access`: the state that the operator has saved
 //!   in the ring's ConfigMap and Secrets
+//! - `provenance`: the home and the restores that the ring's data comes from
 //! - `write_order`, `durability`, `home`, `remotes`: how the ring's writes are replicated
 
 pub(crate) mod access;
@@ -30,6 +31,7 @@ pub(crate) mod home;
 mod machine;
 pub(crate) mod missed_writes;
 mod modules;
+pub(crate) mod provenance;
 pub(crate) mod quorum_racks;
 mod readiness;
 pub(crate) mod recreated_ring;

@@ -20,19 +20,31 @@ use crate::wait::{Notice, Wait};
 /// and the ring starts from a backup or keeps its data in memory. This becomes false as soon as the
 /// ring has a `StatefulSet`, so the record must be rewritten before then.
 pub(crate) fn ignores_old_record(cluster: &Cluster, observed: &Observed) -> bool {
-    // Count only objects that will remain. An object of another owner will be garbage-collected,
-    // but an object without an owner will be adopted.
-    let stays = |meta: &ObjectMeta| {
-        let owner = ownership::controller_uid(meta);
-        let ours = owner.is_none_or(|uid| uid == cluster.id.uid);
-        ours && meta.deletion_timestamp.is_none()
-    };
+    (cluster.begins_with_backup() || !cluster.has_volumes())
+        && cluster.served_since.is_none()
+        && data_holders(cluster, observed).next().is_none()
+}
+
+/// Whether the ring has taken over volumes or pods from an earlier `DynomiteCluster`.
+pub(crate) fn has_earlier_data(cluster: &Cluster, observed: &Observed) -> bool {
+    let mut times = data_holders(cluster, observed).filter_map(|it| it.creation_timestamp.as_ref());
+    times.any(|time| Some(time.0) < cluster.created)
+}
+
+/// The `StatefulSet`s, pods and volume claims that will remain. An object of another owner will be
+/// garbage-collected, but an object without an owner will be adopted.
+fn data_holders<'a>(
+    cluster: &'a Cluster,
+    observed: &'a Observed,
+) -> impl Iterator<Item = &'a ObjectMeta> {
     let sets = observed.stateful_sets.values().map(|set| &set.metadata);
     let pods = observed.pods.values().map(|pod| &pod.metadata);
     let claims = observed.claims.values().map(|claim| &claim.metadata);
-    (cluster.begins_with_backup() || !cluster.has_volumes())
-        && cluster.served_since.is_none()
-        && !sets.chain(pods).chain(claims).any(stays)
+    sets.chain(pods).chain(claims).filter(|meta| {
+        let owner = ownership::controller_uid(meta);
+        let ours = owner.is_none_or(|uid| uid == cluster.id.uid);
+        ours && meta.deletion_timestamp.is_none()
+    })
 }
 
 /// When the ring first served, according to the token record (the ConfigMap with its tokens) or

@@ -8,9 +8,9 @@ use dynomite_api::Token;
 use dynomite_api::annotations::{ANNOTATION_TOKEN, LABEL_RACK};
 use kube::ResourceExt;
 
-use super::hash_tag;
 use super::recreated_ring::{has_served_itself, ignores_old_record};
 use super::rescale::{Groups, Record, id_on_claim};
+use super::{hash_tag, provenance};
 use crate::observed::{Observed, Seen, owned_by};
 use crate::reason;
 use crate::spec::{CLAIM, Cluster};
@@ -82,6 +82,8 @@ pub struct Tokens {
     /// The replica groups of a rescaled ring. They are known even if `rescaled` is lost, because
     /// `StatefulSet`s and volume claims have copies.
     pub(crate) groups: Option<Groups>,
+    /// The ring's provenance, as the token record and the volume claims should store it.
+    pub(crate) provenance: Option<String>,
 }
 
 struct Recorded {
@@ -123,6 +125,10 @@ pub fn resolve(cluster: &Cluster, observed: &Observed) -> Tokens {
     let (hash_tag, problem) = hash_tag::resolve(cluster, observed, tokens.by_ordinal.len());
     tokens.hash_tag = hash_tag;
     tokens.problem = tokens.problem.or(problem);
+    match provenance::text(cluster, observed) {
+        Ok(text) => tokens.provenance = text,
+        Err(why) => tokens.problem = tokens.problem.or(Some(unreadable(cluster, &why))),
+    }
     tokens
 }
 

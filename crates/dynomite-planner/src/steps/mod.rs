@@ -55,6 +55,7 @@ const STEPS: &[(StepName, StepFn)] = &[
     (StepName::Rescale, rescale::rebuild),
     (StepName::Access, access::access),
     (StepName::Bind, access::bind_open_ring),
+    (StepName::Provision, provisioning::await_home),
     (StepName::AssignTokens, volume_claims::assign_tokens),
     (StepName::Configure, node_documents::configure),
     (StepName::Answer, answer),

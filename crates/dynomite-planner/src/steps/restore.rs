@@ -13,7 +13,7 @@ use crate::capabilities::restore::{self, RestoreView};
 use crate::capabilities::warm_up::{self, recovery};
 use crate::plan::{Action, AsSeen, Pass, Step};
 use crate::reason;
-use crate::ring::Node;
+use crate::ring::{Node, provenance};
 use crate::turns::{restore_mark, restores};
 use crate::wait::Wait;
 
@@ -30,7 +30,10 @@ pub(super) fn restore(pass: &Pass<'_>) -> Step {
             || (settled.metadata.deletion_timestamp.is_some()
                 && restores::phase(settled) == RestorePhase::Pending);
         let mark = restore_mark::end_mark(settled);
-        if settled_now && (restore::has_finalizer(settled) || mark.is_some()) {
+        if settled_now
+            && (restore::has_finalizer(settled) || mark.is_some())
+            && provenance::restores::is_stored(pass.cluster, pass.observed, settled)
+        {
             let let_go = Action::SetRestoreFinalizer {
                 name: settled.name_any(),
                 uid: restore_mark::uid(settled).to_owned(),

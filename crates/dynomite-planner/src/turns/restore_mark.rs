@@ -6,7 +6,7 @@
 //!
 //! | the annotation                  | the object                                           |
 //! |---------------------------------|------------------------------------------------------|
-//! | is absent                       | is a new request, even if a user created it again    |
+//! | is absent                       | is a new request, unless its name and spec have run  |
 //! | has its own UID                 | is running, or about to begin                        |
 //! | has its own UID, and an outcome | has ended, even if its status was lost               |
 //! | has another UID                 | is a copy, and must not run                          |
@@ -17,7 +17,7 @@ use kube::ResourceExt;
 
 use super::restores::phase;
 use crate::observed::Observed;
-use crate::ring::recreated_ring;
+use crate::ring::{provenance, recreated_ring};
 use crate::spec::Cluster;
 
 pub(crate) fn uid(restore: &DynomiteRestore) -> &str {
@@ -60,18 +60,19 @@ pub(crate) fn end_mark(restore: &DynomiteRestore) -> Option<String> {
 
 /// Whether the annotation shows that this restore has run before: it has the UID of another object,
 /// or records an outcome.
-pub(super) fn is_copy(restore: &DynomiteRestore) -> bool {
+pub(crate) fn is_copy(restore: &DynomiteRestore) -> bool {
     mark(restore).is_some_and(|mark| mark.uid != uid(restore) || mark.end.is_some())
 }
 
-/// Whether a restore has run before and lost its status, so that it must not run again. The restore
-/// of `spec.bootstrap` is an exception: it runs again if the ring has no data to lose.
+/// Whether a restore has run before, as this object or as a deleted one, and must not run again. The
+/// restore of `spec.bootstrap` is an exception: it runs again if the ring has no data to lose.
 pub(crate) fn was_begun(cluster: &Cluster, observed: &Observed, restore: &DynomiteRestore) -> bool {
     let begins_ring = || {
         restore.metadata.name == cluster.bootstrap_restore()
             && recreated_ring::served_since(cluster, observed).is_none()
     };
     !phase(restore).is_final() && is_copy(restore) && !begins_ring()
+        || provenance::restores::repeated_by(cluster, observed, restore).is_some()
 }
 
 /// Whether a restore is pending, is not being deleted, and has never run before.

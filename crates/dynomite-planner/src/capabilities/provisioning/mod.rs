@@ -22,6 +22,7 @@ use crate::helpers::kubectl;
 use crate::observed::ownership::{foreign_record, obstacle};
 use crate::observed::store_kind;
 use crate::plan::{Action, Object, Pass, Step, delete_seen};
+use crate::ring::home::last_home;
 use crate::ring::{recreated_ring, tokens};
 use crate::spec::ObjectKind;
 use crate::wait::Notice;
@@ -61,7 +62,12 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
     finalizer(pass, &mut step);
     certificates(pass, &mut step);
 
-    if token_record(pass, &mut step) && recreated_ring::ignores_old_record(cluster, observed) {
+    // A ring that lacks its home gets no pods, and keeps the token record of the earlier ring.
+    let lacks_home = last_home::missing(cluster, observed, pass.ring).is_some();
+    if !lacks_home
+        && token_record(pass, &mut step)
+        && recreated_ring::ignores_old_record(cluster, observed)
+    {
         // The ConfigMap with the tokens is left from a deleted ring of the same name. Rewrite it
         // before creating anything else, because its old entries would be trusted once a
         // StatefulSet exists.
@@ -74,7 +80,7 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
     step.wait_all(objects::single_stack_notice(cluster, pass.ring));
     disruption_budgets(pass, &mut step);
     step.wait_all(pass.ring.modules.notices());
-    if !image_check::accepts(pass, &mut step) {
+    if lacks_home || !image_check::accepts(pass, &mut step) {
         return step;
     }
     let mut old = None;
@@ -133,6 +139,18 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
             )
         );
         step.wait(Notice::informs(reason::UPGRADE_AWAITS_APPROVAL, message));
+    }
+    step
+}
+
+/// Stops the reconcile of a ring that was created again without its `spec.home`, before any node
+/// gets a configuration. The steps before this one publish the link Secret, which
+/// `kubectl dynomite join` needs to name the home again.
+pub(crate) fn await_home(pass: &Pass<'_>) -> Step {
+    let mut step = Step::default();
+    if let Some(notice) = last_home::missing(pass.cluster, pass.observed, pass.ring) {
+        step.wait(notice);
+        step.stop = true;
     }
     step
 }

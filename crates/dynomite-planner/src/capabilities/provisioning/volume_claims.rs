@@ -4,7 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use dynomite_api::annotations::{ANNOTATION_HASH_TAG, ANNOTATION_SIZE, ANNOTATION_TOKEN};
+use dynomite_api::annotations::{
+    ANNOTATION_HASH_TAG, ANNOTATION_PROVENANCE, ANNOTATION_SIZE, ANNOTATION_TOKEN,
+};
 use dynomite_api::contract::FINDING_VOLUME_FULL;
 use k8s_openapi::api::core::v1::{
     PersistentVolumeClaim, PersistentVolumeClaimSpec, VolumeResourceRequirements,
@@ -37,7 +39,9 @@ pub(crate) fn assign_tokens(pass: &Pass<'_>) -> Step {
         // annotations that only the observed claim has.
         let has_tag = seen.annotations().contains_key(ANNOTATION_HASH_TAG);
         let has_stale_tag = has_tag && pass.ring.tokens.hash_tag.is_none();
-        if has_stale_tag || !drift::holds(&wanted, seen) {
+        let provenance = seen.annotations().get(ANNOTATION_PROVENANCE);
+        let has_stale_provenance = provenance != pass.ring.tokens.provenance.as_ref();
+        if has_stale_tag || has_stale_provenance || !drift::holds(&wanted, seen) {
             step.apply(
                 Object::PersistentVolumeClaim(wanted),
                 "it lacks an annotation such as its node's token, or is smaller than declared",
@@ -108,6 +112,9 @@ fn marked(
     }
     if let Some(tag) = &pass.ring.tokens.hash_tag {
         annotations.insert(ANNOTATION_HASH_TAG.to_owned(), tag.clone());
+    }
+    if let Some(text) = &pass.ring.tokens.provenance {
+        annotations.insert(ANNOTATION_PROVENANCE.to_owned(), text.clone());
     }
     annotations.extend(store_kind::annotation(pass.cluster));
     if let Some(noted) = volume_size::note(seen, &size) {

@@ -1,8 +1,8 @@
 //! Creates the restore that the cluster's annotation requests.
 //!
 //! A repeated restore would destroy the writes since the first. So a restore begins only after the
-//! annotation is removed. If the annotation is still present, its restore has certainly not run
-//! yet.
+//! annotation is removed, and a value that has been restored is refused. A GitOps tool sets the
+//! annotation again each time the operator removes it.
 
 use dynomite_api::annotations::ANNOTATION_RESTORE;
 use dynomite_api::contract::without_url_secrets;
@@ -17,6 +17,7 @@ use super::new_restore;
 use crate::observed::Observed;
 use crate::plan::{Action, Step};
 use crate::reason;
+use crate::ring::provenance;
 use crate::spec::Cluster;
 use crate::turns::restores::{is_open, phase};
 
@@ -32,7 +33,8 @@ pub(crate) fn on_annotation(cluster: &Cluster, observed: &Observed, step: &mut S
     let Some(value) = &cluster.restore_asked else {
         return;
     };
-    let event = match answer(cluster, observed, value) {
+    let response = answer(cluster, observed, value);
+    let event = match response.and_then(|it| refuse_repeat(cluster, observed, it)) {
         Ok(Response::Make(restore)) => {
             step.act(Action::MakeRestore(restore), "the annotation asks for it");
             return;
@@ -48,6 +50,35 @@ pub(crate) fn on_annotation(cluster: &Cluster, observed: &Observed, step: &mut S
         }
     };
     step.answer(ANNOTATION_RESTORE, value, event);
+}
+
+/// Refuses a new restore if the annotation has restored the same value before. A REST call does not
+/// need this check, because no tool applies a call again.
+fn refuse_repeat(
+    cluster: &Cluster,
+    observed: &Observed,
+    response: Response,
+) -> Result<Response, String> {
+    let Response::Make(new) = &response else {
+        return Ok(response);
+    };
+    let name = new.name_any();
+    let mut past = provenance::restores::with_spec(cluster, observed, &new.spec);
+    match past.find(|it| stem(&it.name) == stem(&name)) {
+        None => Ok(response),
+        Some(earlier) => Err(format!(
+            "DynomiteRestore {} already restored this value at {}. It does not run again, because \
+             the ring would lose the writes since then. Remove the annotation from your manifest. \
+             To restore that data anyway, create a DynomiteRestore with a new name",
+            earlier.name, earlier.at
+        )),
+    }
+}
+
+/// A restore's name without the number at its end; `None` if the name has no such number.
+fn stem(name: &str) -> Option<&str> {
+    let (stem, number) = name.rsplit_once('-')?;
+    number.parse::<usize>().is_ok().then_some(stem)
 }
 
 pub(crate) enum Response {
@@ -152,10 +183,7 @@ fn free_name(cluster: &Cluster, observed: &Observed, text: &str) -> String {
         .collect();
     let base = cluster.annotation_restore_stem(&text);
     let taken = |number: usize| observed.restores.contains_key(&format!("{base}-{number}"));
-    let is_earlier = |name: &str| {
-        let number = name.strip_prefix(&base).and_then(|n| n.strip_prefix('-'));
-        number.is_some_and(|n| n.parse::<usize>().is_ok())
-    };
+    let is_earlier = |name: &str| stem(name) == Some(base.as_str());
     let mut number = observed.restores.keys().filter(|n| is_earlier(n)).count();
     while taken(number) {
         number += 1;

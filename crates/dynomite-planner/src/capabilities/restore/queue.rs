@@ -9,8 +9,9 @@ use super::interruption::abort;
 use super::phases::Phases;
 use crate::observed::Observed;
 use crate::reason;
+use crate::ring::provenance;
 use crate::spec::Cluster;
-use crate::turns::restore_mark::{marked_end, was_begun};
+use crate::turns::restore_mark::{is_copy, marked_end, was_begun};
 use crate::turns::restores::{is_open, phase};
 
 /// The restores that wait for the active restore, with their new statuses.
@@ -44,8 +45,7 @@ pub(crate) fn queued<'a>(
         .collect()
 }
 
-/// The restores that have run before but lost their status, with their final statuses. They must
-/// not run again.
+/// The restores that have run before, with their final statuses. They must not run again.
 pub(crate) fn done_before<'a>(
     cluster: &Cluster,
     observed: &'a Observed,
@@ -57,17 +57,30 @@ pub(crate) fn done_before<'a>(
     again
         .map(|restore| {
             let mut status = restore.status.clone().unwrap_or_default();
-            let before = match marked_end(restore) {
-                Some(end) => format!("it was done before and ended {end}"),
-                None => "it was begun before".to_owned(),
-            };
-            let message = format!(
-                "{before}, and its status was lost since: it is not done again, because the ring \
-                 would lose what was written after it. To restore that data once more, \
-                 create another DynomiteRestore, without the annotation {ANNOTATION_BEGUN}"
-            );
+            let message = why_not_again(cluster, observed, restore);
             status.fail(reason::DONE_BEFORE, &message, now);
             (restore, status)
         })
         .collect()
+}
+
+fn why_not_again(cluster: &Cluster, observed: &Observed, restore: &DynomiteRestore) -> String {
+    let earlier = provenance::restores::repeated_by(cluster, observed, restore);
+    let before = match (earlier, marked_end(restore)) {
+        (Some(earlier), _) => format!(
+            "a restore with this name and spec already ran at {}",
+            earlier.at
+        ),
+        (None, Some(end)) => format!("it ran before and ended {end}, and its status was lost"),
+        (None, None) => "it was begun before, and its status was lost".to_owned(),
+    };
+    let without = if is_copy(restore) {
+        format!(", without the annotation {ANNOTATION_BEGUN}")
+    } else {
+        String::new()
+    };
+    format!(
+        "{before}. It does not run again, because the ring would lose the writes since then. To \
+         restore that data anyway, create another DynomiteRestore with a new name{without}"
+    )
 }

@@ -2,6 +2,7 @@
 //! data of every node.
 
 mod annotation;
+mod applied_again;
 mod commit_point;
 mod databases;
 mod every_step;

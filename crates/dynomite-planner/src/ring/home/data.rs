@@ -7,10 +7,11 @@
 
 use dynomite_api::Token;
 use dynomite_api::annotations::ANNOTATION_ACCEPT_LOSS;
-use dynomite_api::contract::{DatacenterId, DatacenterLink, StoreRole};
+use dynomite_api::contract::{DatacenterId, DatacenterLink, Epoch, StoreRole};
 
 use crate::helpers::digest;
 use crate::reason;
+use crate::ring::provenance::LastHome;
 use crate::ring::{Node, Ring};
 use crate::spec::Cluster;
 use crate::wait::Notice;
@@ -46,13 +47,17 @@ pub(super) fn has_local_donor(ring: &Ring<'_>, token: Token) -> bool {
     })
 }
 
-/// Whether a token of a follower datacenter has never had the home's data. The status remembers a
+/// Whether a token of a follower datacenter has never had the home's data. `last` remembers a
 /// completed copy, because the nodes cannot always show it: they can lose their data or become
 /// unreachable.
-pub(super) fn awaits_first_copy(cluster: &Cluster, ring: &Ring<'_>, token: Token) -> bool {
-    let status = cluster.status_home.as_ref();
+pub(super) fn awaits_first_copy(ring: &Ring<'_>, token: Token, last: Option<&LastHome>) -> bool {
     let has_copied =
-        ring.served_since.is_some() && status.is_some_and(|it| it.epoch > 0 && !it.lacks_data);
+        ring.served_since.is_some() && last.is_some_and(|it| it.epoch > 0 && !it.lacks_data);
+    !has_copied && epochs_in_logs(ring, token).next().is_none()
+}
+
+/// The epochs of the homes that wrote the logs of a token's replicas.
+pub(super) fn epochs_in_logs(ring: &Ring<'_>, token: Token) -> impl Iterator<Item = Epoch> {
     let in_store = ring
         .holders(token)
         .filter_map(|node| node.order()?.position);
@@ -60,10 +65,8 @@ pub(super) fn awaits_first_copy(cluster: &Cluster, ring: &Ring<'_>, token: Token
         let account = node.heard()?.unproven.as_ref()?.account.as_ref()?;
         account.received.as_ref()?.position
     });
-    !has_copied
-        && !in_store
-            .chain(in_files)
-            .any(|it| it.elected.term.epoch().is_named())
+    let epochs = in_store.chain(in_files).map(|it| it.elected.term.epoch());
+    epochs.filter(|it| it.is_named())
 }
 
 /// Whether a token of a new ring may begin empty, or with a backup.

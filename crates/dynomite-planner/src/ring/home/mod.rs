@@ -8,6 +8,7 @@
 //! The submodules decide or report the following:
 //!
 //! - `naming`: when the nodes are first told of a home
+//! - `last_home`: which home was last in force, even before the ring was created again
 //! - `data`: which node copies the home, and when a home may start empty
 //! - `takeover`: when the promotion of this ring to the home must wait
 //! - `placement`, `attachment`: the ring map (which token owns which keys) that linked rings
@@ -20,6 +21,7 @@ pub(crate) mod attachment;
 pub(crate) mod data;
 pub(crate) mod journals;
 pub(crate) mod lag;
+pub(crate) mod last_home;
 mod local_writes;
 pub(crate) mod naming;
 pub(crate) mod notices;
@@ -35,6 +37,7 @@ use dynomite_api::contract::{DatacenterId, DesiredHome, Epoch, HomeFacts, LocalW
 use dynomite_api::crd::HomeSpec;
 use dynomite_protocol::ring_map::Owners;
 
+use super::provenance::LastHome;
 use super::write_order::facts;
 use super::{Node, Ring};
 use crate::observed::Observed;
@@ -68,7 +71,7 @@ impl Home {
     /// Computes `ring.home`. The order of the assignments matters, because each reads the fields
     /// that were set before it.
     pub(super) fn resolve(cluster: &Cluster, observed: &Observed, ring: &mut Ring<'_>) {
-        ring.home = Self::new(cluster, ring);
+        ring.home = Self::new(cluster, observed, ring);
         if ring.home.desired.is_none() {
             return;
         }
@@ -78,35 +81,38 @@ impl Home {
         ring.home.journal_bytes = local_writes::desired(cluster, ring);
     }
 
-    fn new(cluster: &Cluster, ring: &Ring<'_>) -> Self {
+    fn new(cluster: &Cluster, observed: &Observed, ring: &Ring<'_>) -> Self {
         let Some(desired) = cluster.spec.home.as_ref().and_then(HomeSpec::desired) else {
             return Self::default();
         };
-        let obstacle = naming::obstacle(cluster, ring, desired);
+        let last = last_home::find(cluster, observed, ring);
+        let last = last.as_ref();
+        let obstacle = naming::obstacle(cluster, ring, desired, last);
         if obstacle.is_some() {
             return Self {
                 obstacle,
                 ..Self::default()
             };
         }
-        takeover::held_back(cluster, ring, desired)
-            .unwrap_or_else(|| Self::under(cluster, ring, desired))
+        takeover::held_back(cluster, ring, desired, last)
+            .unwrap_or_else(|| Self::under(cluster, ring, desired, last))
     }
 
     /// Works out which tokens replicate another datacenter, given that the nodes are told that
     /// `desired` is the home.
-    fn under(cluster: &Cluster, ring: &Ring<'_>, desired: DesiredHome) -> Self {
-        let recorded = cluster
-            .status_home
-            .as_ref()
-            .filter(|it| it.epoch > 0)
-            .map(|it| Epoch {
-                number: it.epoch,
-                home: match it.datacenter.as_str() {
-                    "" => DatacenterId::default(),
-                    name => DatacenterId::of(name),
-                },
-            });
+    fn under(
+        cluster: &Cluster,
+        ring: &Ring<'_>,
+        desired: DesiredHome,
+        last: Option<&LastHome>,
+    ) -> Self {
+        let recorded = last.filter(|it| it.epoch > 0).map(|it| Epoch {
+            number: it.epoch,
+            home: match it.datacenter.as_str() {
+                "" => DatacenterId::default(),
+                name => DatacenterId::of(name),
+            },
+        });
         let epoch = highest_epoch(ring.all()).max(recorded).unwrap_or_default();
         let following = ring.tokens.by_ordinal.iter().filter_map(|&token| {
             let epoch = highest_epoch(ring.holders(token)).unwrap_or(epoch);
@@ -118,7 +124,7 @@ impl Home {
             epoch,
             awaits_first_copy: following
                 .keys()
-                .any(|it| data::awaits_first_copy(cluster, ring, *it)),
+                .any(|it| data::awaits_first_copy(ring, *it, last)),
             following,
             ..Self::default()
         }

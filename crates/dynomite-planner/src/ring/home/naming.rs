@@ -5,18 +5,21 @@ use dynomite_api::contract::{DesiredHome, DesiredLog, NodeDesired, NodeReport};
 
 use super::{begins_here, takeover};
 use crate::reason;
+use crate::ring::provenance::LastHome;
 use crate::ring::{Feature, Node, Ring, write_order};
 use crate::spec::Cluster;
 use crate::wait::Notice;
 
 /// Why the operator does not send `spec.home` to the nodes yet. This applies only when `spec.home`
 /// is first set on a ring that has already served.
-pub(super) fn obstacle(cluster: &Cluster, ring: &Ring<'_>, desired: DesiredHome) -> Option<Notice> {
+pub(super) fn obstacle(
+    cluster: &Cluster,
+    ring: &Ring<'_>,
+    desired: DesiredHome,
+    last: Option<&LastHome>,
+) -> Option<Notice> {
     let mut logs = ring.all().filter_map(|node| node.document()?.log);
-    if ring.served_since.is_none()
-        || cluster.status_home.is_some()
-        || logs.any(|it| it.home.is_some())
-    {
+    if ring.served_since.is_none() || last.is_some() || logs.any(|it| it.home.is_some()) {
         return None;
     }
     let waits = |until: String| {

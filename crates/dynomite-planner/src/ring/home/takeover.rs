@@ -8,12 +8,18 @@ use dynomite_api::crd::HomeStatus;
 use super::Home;
 use crate::reason;
 use crate::ring::Ring;
+use crate::ring::provenance::LastHome;
 use crate::spec::Cluster;
 use crate::wait::Notice;
 
 /// If the spec makes this ring the home but that promotion must wait, returns the state in which
 /// the previous home stays. A promotion that has already been sent to a node is never withdrawn.
-pub(super) fn held_back(cluster: &Cluster, ring: &Ring<'_>, claim: DesiredHome) -> Option<Home> {
+pub(super) fn held_back(
+    cluster: &Cluster,
+    ring: &Ring<'_>,
+    claim: DesiredHome,
+    last: Option<&LastHome>,
+) -> Option<Home> {
     let told = || ring.all().filter_map(|node| node.document()?.log?.home);
     if claim.name() != cluster.spec.datacenter
         || told().any(|it| it == claim)
@@ -21,14 +27,13 @@ pub(super) fn held_back(cluster: &Cluster, ring: &Ring<'_>, claim: DesiredHome) 
     {
         return None;
     }
-    let status = cluster.status_home.as_ref();
-    let recorded = status.and_then(|it| DesiredHome::new(&it.datacenter, it.epoch.max(1), false));
+    let recorded = last.and_then(|it| DesiredHome::new(&it.datacenter, it.epoch.max(1), false));
     let earlier = told().max_by_key(DesiredHome::epoch).or(recorded);
     let earlier = earlier.filter(|it| it.epoch().number <= claim.epoch().number)?;
-    let home = Home::under(cluster, ring, earlier);
+    let home = Home::under(cluster, ring, earlier, last);
     // Keep postponing a forced promotion even if this ring has copied the home since. The copy
     // shows that the home is alive, and a forced promotion would lose the home's latest writes.
-    let was_forced_early = claim.is_forced() && status.is_some_and(|it| it.lacks_data);
+    let was_forced_early = claim.is_forced() && last.is_some_and(|it| it.lacks_data);
     // Postpone a planned promotion while the ring adopts the home's new assignment of keys to
     // tokens. Only the added tokens are connected to the home during that time, so only they would
     // be promoted.

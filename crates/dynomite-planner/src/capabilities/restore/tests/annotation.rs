@@ -162,7 +162,7 @@ fn an_unreadable_annotation_is_refused_and_removed() {
 }
 
 #[test]
-fn asked_twice_it_is_done_once_and_again_when_it_has_ended() {
+fn asked_twice_it_is_done_once_and_refused_when_it_has_ended() {
     let mut world = ring();
     for at in [
         RestorePhase::Pending,
@@ -184,11 +184,10 @@ fn asked_twice_it_is_done_once_and_again_when_it_has_ended() {
         life.data = "old".to_owned();
     }
     annotate(&mut world, "monday");
-    answered(&mut world);
-    until_phase(&mut world, "ring.monday-1", RestorePhase::Completed);
+    assert_eq!(answered(&mut world).0, "RestoreRefused");
     world.settle();
-    assert_eq!(names(&world), ["ring.monday-0", "ring.monday-1"]);
-    assert_eq!(data(&world), only("new"));
+    assert_eq!(names(&world), ["ring.monday-0"]);
+    assert_eq!(data(&world), only("old"));
 }
 
 #[test]
@@ -241,27 +240,27 @@ fn a_request_for_what_is_being_given_up_is_refused_until_that_has_ended() {
 #[test]
 fn the_name_is_new_and_what_is_under_way_is_not_asked_for_again() {
     let monday = json!({"backup": "monday"});
-    let done = json!({"phase": "Completed", "clusterUid": "cluster-uid"});
+    let failed = json!({"phase": "Failed", "clusterUid": "cluster-uid"});
     let stages = json!({"phase": "Staging", "clusterUid": "cluster-uid"});
     let foreign = json!({"phase": "Staging", "clusterUid": "an-earlier-ring"});
     let named = json!({"id": ID});
     for (why, there, expected) in [
         ("the first", vec![], "ring.monday-0"),
         (
-            "one has ended",
-            vec![("ring.monday-0", &monday, &done)],
+            "one has failed",
+            vec![("ring.monday-0", &monday, &failed)],
             "ring.monday-1",
         ),
         (
             "an earlier one was deleted",
-            vec![("ring.monday-1", &monday, &done)],
+            vec![("ring.monday-1", &monday, &failed)],
             "ring.monday-2",
         ),
         (
-            "two have ended",
+            "two have failed",
             vec![
-                ("ring.monday-0", &monday, &done),
-                ("ring.monday-1", &monday, &done),
+                ("ring.monday-0", &monday, &failed),
+                ("ring.monday-1", &monday, &failed),
             ],
             "ring.monday-2",
         ),
@@ -287,7 +286,7 @@ fn the_name_is_new_and_what_is_under_way_is_not_asked_for_again() {
         ),
         (
             "another value begins alike",
-            vec![("ring.monday-night-0", &monday, &done)],
+            vec![("ring.monday-night-0", &monday, &failed)],
             "ring.monday-0",
         ),
     ] {

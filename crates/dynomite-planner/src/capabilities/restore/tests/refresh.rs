@@ -68,6 +68,8 @@ fn a_test_ring_gets_the_latest_backup_of_another_on_a_schedule() {
     let name = "ring.refresh-20260101-0100";
     assert_eq!(names(&world), [name]);
     assert_eq!(data(&world), only("new"));
+    let recorded = world.in_pass(|it| it.ring.tokens.provenance.clone());
+    assert_eq!(recorded, None, "a refresh takes no room in the record");
     let made = &world.observed.restores[name];
     assert_eq!(made.metadata.owner_references.iter().flatten().count(), 1);
     let spec = serde_json::to_value(&made.spec).expect("serialises");

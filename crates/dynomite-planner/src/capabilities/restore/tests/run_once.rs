@@ -1,5 +1,4 @@
-//! Tests that a `DynomiteRestore` that was recreated without its status does not run again, but
-//! that a new request does.
+//! Tests that a `DynomiteRestore` that was recreated without its status does not run again.
 
 use super::*;
 
@@ -96,22 +95,6 @@ fn an_object_that_has_ended_and_loses_its_status_stays_ended() {
     let told = message(&world);
     assert!(told.contains("ended Completed"), "{told}");
     assert_eq!(data(&world), only("newer"));
-}
-
-#[test]
-fn a_restore_that_a_person_creates_again_runs_again() {
-    let mut world = asked(2, 1);
-    to_the_end(&mut world, RestorePhase::Completed);
-    for life in world.lives.values_mut() {
-        life.data = "old".to_owned();
-    }
-    // The restore is deleted and applied again from the same file, which is a new request.
-    world.observed.restores.clear();
-    ask(&mut world, &json!({"backup": "monday"}));
-    let restore = world.observed.restores.get_mut(NAME).expect("it is there");
-    restore.metadata.uid = Some("another-uid".to_owned());
-    to_the_end(&mut world, RestorePhase::Completed);
-    assert_eq!(data(&world), only("new"));
 }
 
 /// A recreated copy of a finished restore must neither fulfil a new request nor delay another

@@ -208,6 +208,8 @@ fn a_home_grows_alone_and_links_only_afterwards_and_by_its_new_map() {
     assert_eq!(linked_nodes(&world).len(), 4);
     let remotes = std::mem::take(&mut world.resource.spec.remote_datacenters);
     world.edit(|spec| spec.nodes_per_rack = 3);
+    // The first reconcile records that the home is alone, and the second begins the rescale.
+    world.pass();
     world.pass();
     world.edit(|spec| spec.remote_datacenters = remotes);
     world.pass();

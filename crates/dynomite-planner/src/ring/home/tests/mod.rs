@@ -3,6 +3,7 @@
 
 mod growth;
 mod local_writes;
+mod recreated;
 mod stores;
 mod takeover;
 
