@@ -1,7 +1,7 @@
 //! Creates the restore that the cluster's annotation requests.
 //!
 //! A repeated restore would destroy the writes since the first. So a restore begins only after the
-//! annotation is removed, and a value that has been restored is refused. A GitOps tool sets the
+//! annotation is removed, and a value that has been restored is refused. Argo CD or Flux sets the
 //! annotation again each time the operator removes it.
 
 use dynomite_api::annotations::ANNOTATION_RESTORE;

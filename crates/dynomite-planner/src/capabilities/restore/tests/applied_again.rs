@@ -1,4 +1,4 @@
-//! Tests that a restore runs once for each name and spec, although a GitOps tool deletes its object
+//! Tests that a restore runs once for each name and spec, although Argo CD deletes its object
 //! and applies it again.
 
 use dynomite_api::annotations::{ANNOTATION_PROVENANCE, ANNOTATION_RESTORE};
