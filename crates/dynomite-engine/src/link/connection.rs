@@ -383,7 +383,7 @@ impl Link {
     /// Estimates the peer's current clock, as a lower bound. Every clock report is late by its
     /// network delay, so the least delayed report is used. The time since that report is reduced by
     /// 1%, because clocks drift and a machine may be suspended.
-    fn their_time(&self, now: Duration) -> Option<Duration> {
+    pub(crate) fn their_time(&self, now: Duration) -> Option<Duration> {
         let (said, heard) = self.clock?;
         let since = now.saturating_sub(heard);
         Some(said + since.saturating_sub(since / 100))

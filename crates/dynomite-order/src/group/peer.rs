@@ -152,6 +152,13 @@ impl Peer {
         self.status_at
     }
 
+    /// A lower bound of the peer's monotonic clock, from its last heartbeat. The time since that
+    /// heartbeat is reduced by 1%, because clocks drift.
+    pub(crate) fn their_time(&self, now: Now) -> Option<Duration> {
+        let since = now.uptime().since(self.status_at);
+        Some(self.status()?.sent_at.since(Uptime(0)) + since.saturating_sub(since / 100))
+    }
+
     pub(crate) fn tick(&mut self, heartbeat_timeout_ticks: u32, protections: Protections) {
         // Change the timeout only while the peer has not timed out, because a longer timeout must
         // not make it look reachable again.

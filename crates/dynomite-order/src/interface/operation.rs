@@ -1,10 +1,13 @@
 //! Defines the requests that a *coordinator* submits to a replica, and the replies to them. The
 //! coordinator is the engine that has received the request from a client.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use dynomite_protocol::dnode::ExecutionHints;
 
 use super::id::CallerId;
+use super::now::Now;
 use crate::limits::MESSAGE_BYTES;
 
 /// A client's request that is executed through the leader's log, as the receiving engine (its
@@ -39,6 +42,10 @@ pub struct Operation {
     /// Hints for the store. An operation that *runs aside*, on a separate store connection, is
     /// repeatable and blocks no other operation.
     pub hints: ExecutionHints,
+    /// The coordinator did not send this request before this time, which is by the monotonic clock
+    /// of the engine that has the operation now. Data that was copied or loaded earlier cannot
+    /// include the request. Zero if the time is unknown, as from an older release, or not needed.
+    pub issued_at: Duration,
 }
 
 impl Operation {
@@ -51,6 +58,19 @@ impl Operation {
     /// how often the previous replica has retried, so it adds a number that exceeds any such count.
     pub fn note_other_replica(&mut self) {
         self.add_retries(1 << 32);
+    }
+
+    /// Converts [`issued_at`](Self::issued_at) to the clock of the engine to which the operation is
+    /// sent `now`. `their_time` is a lower bound of that clock, if known. The result must never be
+    /// too late, so the request's age is increased by 1% for clock drift.
+    #[must_use]
+    pub fn for_clock(mut self, now: Now, their_time: Option<Duration>) -> Self {
+        let their_time = their_time.filter(|_| !self.issued_at.is_zero());
+        self.issued_at = their_time.map_or_default(|their_time| {
+            let age = now.since_start.saturating_sub(self.issued_at);
+            their_time.saturating_sub(age + age / 100)
+        });
+        self
     }
 
     pub(crate) fn add_retries(&mut self, count: u64) {
@@ -101,4 +121,42 @@ pub fn in_messages(operations: Vec<Operation>) -> impl Iterator<Item = Vec<Opera
         }
         (!some.is_empty()).then_some(some)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_never_looks_newer_on_another_clock() {
+        let now = Now {
+            since_start: Duration::from_secs(100),
+            unix_millis: 0,
+        };
+        for (issued_at, their_time, expected) in [
+            (100_000, Some(7000), 7000),
+            (98_000, Some(7000), 4980),
+            (98_000, Some(900_000), 897_980),
+            // The request is older than the receiver's process.
+            (98_000, Some(1000), 0),
+            (98_000, None, 0),
+            (0, Some(900_000), 0),
+        ] {
+            let operation = Operation {
+                origin: 1,
+                id: 1,
+                quorum: true,
+                write: true,
+                payload: Bytes::new(),
+                repeatable: false,
+                local: false,
+                allows_follower_read: false,
+                retries: 0,
+                hints: ExecutionHints::NONE,
+                issued_at: Duration::from_millis(issued_at),
+            };
+            let sent = operation.for_clock(now, their_time.map(Duration::from_millis));
+            assert_eq!(sent.issued_at, Duration::from_millis(expected));
+        }
+    }
 }

@@ -332,8 +332,39 @@ impl Leader {
             }));
     }
 
-    pub(crate) fn drop_unrepeatable(&mut self) {
-        self.queue.retain(|it| it.operation.repeatable);
+    /// Removes the queued operations that `is_rejected` selects, and answers them with `error`.
+    /// Returns the answers for the operations that were submitted at this replica.
+    pub(crate) fn reject(
+        &mut self,
+        is_rejected: impl Fn(&Operation) -> bool,
+        error: &Bytes,
+        out: &mut Outbox,
+    ) -> Vec<DirectAnswer> {
+        let mut answers_for = |from| {
+            let mut answers = Vec::new();
+            self.queue.retain(|it| {
+                let (origin, id) = (it.operation.origin, it.operation.id);
+                let goes = it.from == from && is_rejected(&it.operation);
+                if goes {
+                    let reply = error.clone();
+                    answers.push(DirectAnswer { origin, id, reply });
+                }
+                !goes
+            });
+            answers
+        };
+        for follower in &self.followers {
+            let answers = answers_for(Some(follower.attempt()));
+            if !answers.is_empty() {
+                // The entry index 0 always counts as committed, so the error is passed on at once.
+                let direct = Body::Direct(follower.attempt(), LogIndex::ZERO, answers);
+                out.send(follower.peer(), direct);
+            }
+        }
+        let own = answers_for(None);
+        // What is left came in a session that has ended. Its follower forwards it again.
+        self.queue.retain(|it| !is_rejected(&it.operation));
+        own
     }
 
     pub(crate) fn serves(&self, peer: PeerId, attempt: Attempt) -> bool {

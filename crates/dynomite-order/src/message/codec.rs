@@ -14,7 +14,7 @@ use crate::interface::{Delays, Operation};
 use crate::wire::{Field, Sink, Truncated, fields, later};
 
 fields! {
-    Operation { origin id quorum write payload } (apart repeatable local allows_follower_read retries hints)
+    Operation { origin id quorum write payload } (apart repeatable local allows_follower_read retries hints issued_at)
     ExecutionHints { takes_resp3 runs_aside }
     DirectAnswer { origin id reply }
     Join { term attempt common has_suffix keys acknowledged copied_at } [later origins executed lacks entries unanswered]
@@ -193,7 +193,8 @@ impl Operation {
                 .map_or(0, |last| last + 1)
         };
         let before = |next: usize, own: usize| if next > 0 { operations.len() } else { own };
-        let hints = flagged(|it| it.hints != ExecutionHints::NONE);
+        let times = flagged(|it| !it.issued_at.is_zero());
+        let hints = before(times, flagged(|it| it.hints != ExecutionHints::NONE));
         let retries = before(hints, flagged(|it| it.retries > 0));
         let in_rack = before(retries, flagged(|it| it.allows_follower_read));
         let local = before(in_rack, flagged(|it| it.local));
@@ -206,9 +207,12 @@ impl Operation {
         let to = operations[..retries]
             .iter()
             .fold(to, |to, it| to.field(&it.retries));
-        operations[..hints]
+        let to = operations[..hints]
             .iter()
-            .fold(to, |to, it| to.field(&it.hints))
+            .fold(to, |to, it| to.field(&it.hints));
+        operations[..times]
+            .iter()
+            .fold(to, |to, it| to.field(&it.issued_at))
     }
 
     /// Decodes what [`write_list`](Self::write_list) has encoded.
@@ -228,6 +232,9 @@ impl Operation {
         }
         for operation in &mut operations {
             operation.hints = later(from);
+        }
+        for operation in &mut operations {
+            operation.issued_at = later(from);
         }
         Some(operations)
     }
@@ -272,6 +279,31 @@ mod tests {
     }
 
     #[test]
+    fn the_times_of_operations_follow_all_that_older_releases_read() {
+        let list = |millis| {
+            let operation = Operation {
+                origin: 1,
+                id: 2,
+                quorum: true,
+                write: true,
+                payload: "INCR a".into(),
+                repeatable: false,
+                local: false,
+                allows_follower_read: false,
+                retries: 0,
+                hints: ExecutionHints::NONE,
+                issued_at: Duration::from_millis(millis),
+            };
+            vec![operation; 2]
+        };
+        let mut out = BytesMut::new();
+        Operation::write_list(&list(9), &mut out);
+        let read = |end| Operation::read_list(&mut Bytes::copy_from_slice(&out[..end]));
+        assert_eq!(read(out.len()), Some(list(9)));
+        assert_eq!(read(out.len() - 16), Some(list(0)));
+    }
+
+    #[test]
     fn a_message_is_read_as_it_was_written() {
         let entry = Entry {
             effects: vec![7; 100_000].into(),
@@ -296,6 +328,7 @@ mod tests {
                 takes_resp3: !repeatable,
                 runs_aside: repeatable,
             },
+            issued_at: Duration::from_millis(if repeatable { 0 } else { 8 }),
             origin: 1,
             id: 2,
             quorum: true,

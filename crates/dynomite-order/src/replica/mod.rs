@@ -596,11 +596,10 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         }
         self.pending.reads_mut().tick();
         self.pending.expire(timed_out);
-        if self.source.age(now.since_start, timeout) {
-            self.pending.give_up_unrepeatable::<S::Dialect>();
-            if let Role::Leader(leader) = &mut self.role {
-                leader.drop_unrepeatable();
-            }
+        if let Some(aged) = self.source.aged(now.since_start, timeout) {
+            self.pending.give_up_copied::<S::Dialect>(self.source);
+            self.reject_copied_requests();
+            self.source = aged;
         }
         match &mut self.life {
             Life::Ordered(log) => {

@@ -9,7 +9,7 @@ use super::Replica;
 use crate::extension::Extension;
 use crate::follower::Follower;
 use crate::group::Peer;
-use crate::interface::{Operation, Waiter};
+use crate::interface::{Now, Operation, Waiter};
 use crate::leader::{Application, Leader};
 use crate::limits::FIRST_ENTRIES;
 use crate::log::Entry;
@@ -21,6 +21,13 @@ use crate::rules::{admission, durability, epoch, handover, merging, rack_reads, 
 use crate::state::Role;
 use crate::store::{Dialect as _, Failure, Requester, Store, StorePhase};
 use crate::volume::Volume;
+
+/// Converts the times in these operations to the clock of `peer`. `None` makes them unknown.
+fn for_peer(now: Now, peer: Option<&Peer>, operations: Vec<Operation>) -> Vec<Operation> {
+    let their_time = peer.and_then(|it| it.their_time(now));
+    let convert = |it: Operation| it.for_clock(now, their_time);
+    operations.into_iter().map(convert).collect()
+}
 
 impl<S: Store, E: Extension<S>> Replica<S, E> {
     /// Accepts an operation, which ends in an [`Output::Reply`](crate::Output::Reply) or times out
@@ -96,10 +103,16 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
                     self.driver.store_mut(),
                 );
                 operations.extend(request);
-                follower.forward(operations, &mut self.out);
+                // A fit leader detects all duplicates, so it needs no times. That saves bytes.
+                let leader = follower.leader_in(&self.group);
+                let leader = leader.filter(|it| it.status().is_some_and(|it| !it.state.store.fit));
+                follower.forward(for_peer(self.now, leader, operations), &mut self.out);
             }
             Role::Reader(reader) if has_quorum => {
-                reader.forward(self.pending.take_unsent(true), &mut self.out);
+                let source = reader.source().and_then(|it| self.remotes.get(it));
+                let operations = self.pending.take_unsent(true);
+                let operations = for_peer(self.now, source.map(Channel::peer), operations);
+                reader.forward(operations, &mut self.out);
             }
             _ => {}
         }
@@ -112,12 +125,14 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
         let has_substitute = handover::successor(&view).is_some();
         let may_execute = self.role.leader().is_some_and(|leader| {
             leader.may_execute(self.now, &self.group)
-                && !handover::awaits_older_store(&view, leader)
+                && !handover::awaits_successor(&view, leader)
                 && !merging::would_strand_writes(&view)
-                && self.source.detects_duplicates()
                 && !self.could_revive_expired_data()
         });
         let refuses_growth = may_execute && view.refuses_growth();
+        if may_execute && !self.source.detects_duplicates() {
+            self.reject_copied_requests();
+        }
         let driver = &mut self.driver;
         driver.store_mut().set_substitute(has_substitute);
         driver.store_mut().refuse_growth(refuses_growth);
@@ -166,6 +181,20 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             };
             self.write_entry(end, None);
         }
+    }
+
+    /// Fails the queued requests that this leader's new copy may already include, with an unknown
+    /// outcome. The requests whose ids the log knows stay, because the log also has their answers.
+    pub(super) fn reject_copied_requests(&mut self) {
+        let (Role::Leader(leader), Some(log)) = (&mut self.role, self.life.log()) else {
+            return;
+        };
+        let is_copied =
+            |it: &Operation| self.source.may_include(it) && it.id > log.last_id(it.origin);
+        let error = S::Dialect::error(Failure::UnknownOutcome);
+        let answers = leader.reject(is_copied, &error, &mut self.out);
+        self.must_review |= !answers.is_empty();
+        self.pending.note_direct_answers(LogIndex::ZERO, answers);
     }
 
     /// Whether a new leader must wait so that expired data does not reappear. Some stores only hide

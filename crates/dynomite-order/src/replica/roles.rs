@@ -336,9 +336,8 @@ impl<S: Store, E: Extension<S>> Replica<S, E> {
             return;
         };
         log.learn_ids(self.now.since_start, &welcome.origins);
-        if !self.source.detects_duplicates() {
-            self.pending.give_up_unrecognised::<S::Dialect>(log);
-        }
+        self.pending
+            .give_up_unrecognised::<S::Dialect>(log, self.source);
         // Trust an empty list of request ids only if the leader knows all ids. A leader that has
         // just made a full copy sends none, and reports its store as not `fit`.
         let knows_ids = self.group[from]

@@ -14,7 +14,7 @@ use crate::interface::{Attempt, Now, Operation, Protection, Protections, Reply, 
 use crate::log::{Entry, Log, RequestId, answers_in};
 use crate::message::{Body, DirectAnswer};
 use crate::output::{Outbox, Output};
-use crate::state::Life;
+use crate::state::{Life, Source};
 use crate::store::{Dialect, EffectFormat, Failure, ReadTicket, Store};
 
 #[derive(Debug, Clone)]
@@ -103,6 +103,12 @@ impl Queue {
                 request.outcome.get_or_insert((number, reply));
             }
         }
+    }
+
+    fn give_up_copied<D: Dialect>(&mut self, source: Source) {
+        let requests = self.requests.iter_mut();
+        let copied = requests.filter(|it| source.may_include(&it.operation));
+        copied.for_each(Waiting::give_up::<D>);
     }
 
     fn unsent(&mut self) -> impl Iterator<Item = &mut Waiting> {
@@ -339,19 +345,21 @@ impl Pending {
         }
     }
 
-    /// Fails the requests that have no answer, and that must not be executed twice.
-    pub(crate) fn give_up_unrepeatable<D: Dialect>(&mut self) {
-        self.requests().for_each(Waiting::give_up::<D>);
+    /// Fails the requests that have no answer, and that a new copy may already include.
+    pub(crate) fn give_up_copied<D: Dialect>(&mut self, source: Source) {
+        for queue in self.by_origin.values_mut() {
+            queue.give_up_copied::<D>(source);
+        }
     }
 
     /// Fails the writes from other datacenters whose coordinators have no request id in the log.
     /// Call this when a new copy joins a leader. The copy may include these writes, and they may
     /// have timed out while they waited here. A leader that is an older copy would then no longer
     /// expect their retries.
-    pub(crate) fn give_up_unrecognised<D: Dialect>(&mut self, log: &Log) {
+    pub(crate) fn give_up_unrecognised<D: Dialect>(&mut self, log: &Log, source: Source) {
         for (origin, queue) in &mut self.by_origin {
             if matches!(queue.sender, Sender::Reader(..)) && log.last_id(*origin) == 0 {
-                queue.requests.iter_mut().for_each(Waiting::give_up::<D>);
+                queue.give_up_copied::<D>(source);
             }
         }
     }

@@ -20,6 +20,8 @@
 //! with the read index request. The store need not have the latest entries, so the follower can
 //! continue to confirm entries before its store has executed them.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use dynomite_protocol::dnode::ExecutionHints;
 use dynomite_protocol::order::LogIndex;
@@ -194,6 +196,7 @@ impl RackReads {
             local: false,
             allows_follower_read: false,
             retries: 0,
+            issued_at: Duration::ZERO,
         })
     }
 

@@ -267,6 +267,7 @@ mod tests {
                     local: false,
                     allows_follower_read: false,
                     retries: 0,
+                    issued_at: Duration::ZERO,
                     origin: 1,
                     id: 1,
                     quorum,

@@ -62,8 +62,7 @@ pub(crate) fn mandate(view: &View) -> Option<Epoch> {
         || last.epoch().home == own && last.heir().is_none()
         || !view.protections.has(Protection::Seal);
     // After a full copy, do not take over from the former home until it has sent the ids of the
-    // earlier requests. A leader could not get them, and would fail all writes for one request
-    // timeout.
+    // earlier requests. A leader could not get them, and would fail the writes that are retried.
     let inherited = inheritance(view).filter(|_| view.source.detects_duplicates());
     inherited.or((known.home == own && continues).then_some(known))
 }

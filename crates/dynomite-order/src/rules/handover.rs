@@ -74,12 +74,15 @@ pub(crate) fn quicker_successor(view: &View) -> Option<(NodeId, Bottleneck)> {
     Some((state.id, part))
 }
 
-/// Whether a new leader must execute nothing yet, because a replica with an older store version is
-/// about to join it and take over.
-pub(crate) fn awaits_older_store(view: &View, leader: &Leader) -> bool {
+/// Whether a new leader must execute nothing yet, because another replica is about to join it and
+/// take over. That replica has an older store version, or it can answer the retries that this
+/// leader, a new copy, would have to fail.
+pub(crate) fn awaits_successor(view: &View, leader: &Leader) -> bool {
     let mut voters = view.group.voters().filter_map(Peer::with_log);
+    let is_new_copy = !view.source.detects_duplicates();
     leader.age() < STALL_TIMEOUT_TICKS
-        && voters.any(|(it, _)| it.can_lead() && it.store_rank() < view.health.rank)
+        && voters
+            .any(|(it, _)| it.can_lead() && (is_new_copy || it.store_rank() < view.health.rank))
 }
 
 fn has_majority_of_followers(view: &View, leader: &Leader) -> bool {

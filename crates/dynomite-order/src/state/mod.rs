@@ -11,6 +11,7 @@ use dynomite_protocol::order::LogIndex;
 pub(crate) use self::admission::Admission;
 pub(crate) use self::resume::{Refusal, Resume};
 use crate::follower::Follower;
+use crate::interface::Operation;
 use crate::leader::Leader;
 use crate::log::{Cursor, Log};
 use crate::remote::Reader;
@@ -115,8 +116,9 @@ pub(crate) enum Source {
     Own,
     /// The data is a copy, so the replica may have forgotten its vote in the first election.
     Copy,
-    /// A full copy that was made at the time `at`. The replica does not know the ids of the
-    /// requests up to `entry` until a leader sends them, so it cannot recognise their retries.
+    /// A full copy, or the store's own files, that the replica took over at the time `at`. The
+    /// replica does not know the ids of the requests up to `entry` until a leader sends them, so it
+    /// cannot recognise their retries.
     FreshCopy { entry: LogIndex, at: Duration },
     /// A full copy whose request ids are still unknown. All requests from before the copy have
     /// timed out, so they will not be retried.
@@ -145,16 +147,22 @@ impl Source {
         !matches!(self, Self::FreshCopy { entry, .. } if entry > LogIndex::ZERO)
     }
 
-    /// Changes `FreshCopy` to `AgedCopy` after one request timeout, and returns whether that
-    /// happened now. The caller must then fail the writes that have arrived meanwhile, because the
-    /// copy may already include them.
-    pub(crate) fn age(&mut self, now: Duration, timeout: Duration) -> bool {
-        match *self {
+    /// Whether executing `operation` could repeat it unnoticed, because a new copy may already
+    /// include it. A request that was issued after the copy is safe.
+    pub(crate) fn may_include(self, operation: &Operation) -> bool {
+        !self.detects_duplicates()
+            && !operation.repeatable
+            && matches!(self, Self::FreshCopy { at, .. } if operation.issued_at <= at)
+    }
+
+    /// Returns the `AgedCopy` that a `FreshCopy` becomes after one request timeout. The caller must
+    /// first fail the waiting requests that the copy [may include](Self::may_include).
+    pub(crate) fn aged(self, now: Duration, timeout: Duration) -> Option<Self> {
+        match self {
             Self::FreshCopy { entry, at } if entry > LogIndex::ZERO && now >= at + timeout => {
-                *self = Self::AgedCopy { entry };
-                true
+                Some(Self::AgedCopy { entry })
             }
-            _ => false,
+            _ => None,
         }
     }
 }

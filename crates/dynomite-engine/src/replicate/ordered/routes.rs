@@ -169,6 +169,11 @@ impl Routes {
                 runs_aside: found.hints.runs_aside && repeatable,
                 ..found.hints
             },
+            issued_at: if repeatable {
+                Duration::ZERO
+            } else {
+                cx.now.since_start
+            },
             payload: if found.needs_effects() {
                 ask_for_effects(&found.payload)
             } else {
@@ -247,6 +252,9 @@ impl Routes {
             if target == LinkId::STORE {
                 unsent.for_each(|operation| own.submit(Waiter::Own, operation));
             } else {
+                let link = cx.links.get(target);
+                let their_time = link.and_then(|it| it.their_time(cx.now.since_start));
+                let unsent = unsent.map(|it| it.for_clock(cx.now, their_time));
                 for some in in_messages(unsent.collect()) {
                     cx.links
                         .send_order(cx.now, target, &OrderMessage::Submit(some));

@@ -12,7 +12,7 @@ use dynomite_protocol::order::{EntryId, LossCause, Term};
 
 use super::extension::Inert;
 use super::store::{ERROR, LOST, ListStore, Lists};
-use crate::{Cursor, Operation, ReadError, Replica};
+use crate::{Cursor, Now, Operation, ReadError, Replica};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Violation {
@@ -163,7 +163,13 @@ impl Judge {
         self.open.len()
     }
 
-    pub(super) fn operation(&mut self, origin: u64, write: bool, quorum: bool) -> Operation {
+    pub(super) fn operation(
+        &mut self,
+        now: Now,
+        origin: u64,
+        write: bool,
+        quorum: bool,
+    ) -> Operation {
         self.last_id += 1;
         let (id, key) = (self.last_id.into(), QUORUM_KEY + u8::from(!quorum));
         if quorum {
@@ -185,6 +191,7 @@ impl Judge {
             repeatable: !write,
             allows_follower_read: quorum && !write,
             retries: 0,
+            issued_at: now.since_start,
         }
     }
 

@@ -204,6 +204,34 @@ fn a_new_copy_does_not_execute_a_request_that_it_has_already() {
     }
 }
 
+/// No replica knows the request ids, as after a restart of all replicas from their files.
+#[test]
+fn new_copies_execute_new_writes_at_once_and_no_retry_twice() -> Result<(), Violation> {
+    let calm = World::new(3, None);
+    let leader = (0..3).find(|index| calm.is_leader(*index)).unwrap();
+    for retrying in calm.others(leader) {
+        let mut world = calm.clone();
+        world.inject(Fault::Delay(leader, retrying));
+        world.submit(retrying, true, true);
+        world.run(8)?;
+        let copy = world.copy_of(leader).unwrap();
+        for index in 0..3 {
+            world.inject(Fault::Isolate(index));
+            world.load_copy(index, copy.clone());
+        }
+        world.inject(Fault::MendAll);
+        world.run(FAILOVER_DURATION_ROUNDS)?;
+        // Continue beyond the request timeout, when the replicas fail the retries that still wait.
+        for _ in 0..2 * FAILOVER_DURATION_ROUNDS / 5 {
+            (0..3).for_each(|index| _ = world.submit(index, true, true));
+            world.run(10)?;
+            assert_eq!(world.open_requests(), 1, "only the retry fails");
+        }
+        world.recover()?;
+    }
+    Ok(())
+}
+
 #[test]
 fn stops_power_cuts_and_old_volumes_lose_no_write() {
     for (size, count) in [(2, 100), (3, 400), (4, 50), (5, 50)] {

@@ -457,6 +457,7 @@ impl World {
         // Use a separate sender id for each consistency level, so that requests at one level never
         // wait behind those at the other.
         let operation = self.judge.operation(
+            self.now(),
             self.first_id + 1 + 2 * index as u64 + u64::from(quorum),
             write,
             quorum,
@@ -715,15 +716,7 @@ impl World {
                     && world.nodes[index].replica.store().is_idle()
             })
         })?;
-        // Allow one retry, because a leader that has just made a full copy "executes nothing for
-        // one request timeout" (`docs/internals/consensus.md`).
-        let mut read = || {
-            let id = self.submit(0, false, true);
-            self.run_until(|world| world.judge.has_succeeded(id))
-        };
-        match read() {
-            Err(Violation::NoRecovery) => read(),
-            outcome => outcome,
-        }
+        let id = self.submit(0, false, true);
+        self.run_until(|world| world.judge.has_succeeded(id))
     }
 }

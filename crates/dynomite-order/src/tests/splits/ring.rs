@@ -204,6 +204,7 @@ impl Ring {
             local: false,
             allows_follower_read: false,
             retries: 0,
+            issued_at: self.replicas[index].now().since_start,
         };
         self.replicas[index].submit(Waiter::Own, operation);
         item
