@@ -34,29 +34,16 @@ const REPLICA_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Backoff before the replicas are asked again.
 const REPLICA_BACKOFF: Duration = Duration::from_secs(1);
-/// The number of attempts in which a snapshot insists on an up-to-date node, and fails otherwise.
-/// Later attempts proceed, and note in the backup's manifest that writes may be missing. They
-/// proceed because a ring that has lost its majority needs its backups most.
-pub(super) const INSISTS: u32 = 2;
 
 pub(super) struct CatchUp<'a> {
     /// The client of the other replicas; `None` outside a ring.
     pub(super) client: Option<&'a PeerClient>,
     pub(super) admin: SocketAddr,
     pub(super) desired: &'a NodeDesired,
-    pub(super) attempt: u32,
     /// How long to wait for writes in flight.
     pub(super) max_wait: Duration,
     /// Called with the reason while the snapshot waits.
     pub(super) waits: &'a (dyn Fn(JobFailure) + Send + Sync),
-}
-
-/// The result of catching up: a snapshot that starts now includes all writes up to the time `at`.
-#[derive(Debug)]
-pub(super) struct Moment {
-    pub(super) at: Timestamp,
-    /// Set if the snapshot may still be missing some writes, with the reason.
-    pub(super) doubt: Option<String>,
 }
 
 /// Why this node may be missing acknowledged writes.
@@ -74,18 +61,18 @@ enum Doubt {
 }
 
 impl CatchUp<'_> {
-    /// Waits until this node has all writes that its replicas had a moment ago. Fails after the
-    /// timeout, so that another node can try.
-    pub(super) async fn reached(self) -> Result<Moment, JobFailure> {
+    /// Waits until this node has all writes that its replicas had a moment ago, and returns that
+    /// moment. Fails after the timeout, so that another node can try.
+    pub(super) async fn reached(self) -> Result<Timestamp, JobFailure> {
         let deadline = Instant::now() + self.max_wait;
         let mut at = Timestamp::now();
         if let Ok(None) = engine_rest::read_received(self.admin).await {
             // Do not wait if the engine gives its writes no sequence numbers, because it then
             // cannot tell which writes it has missed.
-            return Ok(Moment { at, doubt: None });
+            return Ok(at);
         }
         let mut others = None;
-        let doubt = loop {
+        loop {
             let (doubt, pause) = match &others {
                 None => {
                     at = Timestamp::now();
@@ -100,25 +87,20 @@ impl CatchUp<'_> {
                     }
                 }
                 Some(others) => match self.check_received(others).await {
-                    Ok(()) => return Ok(Moment { at, doubt: None }),
+                    Ok(()) => return Ok(at),
                     Err(doubt) => (doubt, POLL_INTERVAL),
                 },
             };
             if Instant::now() >= deadline {
-                break doubt.to_string();
+                let message = format!(
+                    "no snapshot was taken, because {doubt}: take a new backup when a majority of \
+                     the replicas is reachable and in sync"
+                );
+                return Err(JobFailure::retryable("WritesMissing", message));
             }
             (self.waits)(JobFailure::retryable("WritesOnTheirWay", doubt.to_string()));
             tokio::time::sleep(pause).await;
-        };
-        if self.attempt < INSISTS {
-            return Err(JobFailure::retryable("WritesMissing", doubt));
         }
-        tracing::warn!(
-            doubt,
-            "the sidecar takes a snapshot that may lack acknowledged writes"
-        );
-        let doubt = Some(doubt);
-        Ok(Moment { at, doubt })
     }
 
     /// Asks each replica, this node included, which writes it has confirmed. Fails unless a

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::archiver::order_facts;
 use super::backlog::Backlog;
-use super::catch_up::{CATCH_UP_TIMEOUT, INSISTS};
+use super::catch_up::CATCH_UP_TIMEOUT;
 use super::chain_writer::ChainWriter;
 use super::snapshot_job::SnapshotJob;
 use super::upload::SnapshotUpload;
@@ -33,6 +33,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A [`Trail`] keeps one item for all log entries whose timestamps fall into the same period of
 /// this many milliseconds. That bounds its memory.
 const MARK_WINDOW_MS: u64 = 10;
+/// The number of attempts that fail if their snapshot has no log position. See [`go_without`].
+const INSISTS: u32 = 2;
 
 const NO_POSITION: &str =
     "the store has no exact and recent position, as on a leader or during a large write";

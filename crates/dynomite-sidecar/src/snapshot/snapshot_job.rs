@@ -24,9 +24,10 @@ use dynomite_snapshot::envelope::EncryptionKey;
 use dynomite_snapshot::hidden_keys::HiddenKeyRemover;
 use dynomite_snapshot::manifest::Snapshot;
 use dynomite_snapshot::token_ranges::Ownership;
+use jiff::Timestamp;
 use tokio::sync::{oneshot, watch};
 
-use super::catch_up::{self, CatchUp, Moment};
+use super::catch_up::{self, CatchUp};
 use super::log_position::PositionCheck;
 use super::upload::{SnapshotUpload, directory};
 use super::{SnapshotService, backups_of, staging};
@@ -48,7 +49,8 @@ struct SnapshotInputs {
     bucket: Bucket,
     key: Option<EncryptionKey>,
     store: StoreBefore,
-    moment: Moment,
+    /// The snapshot includes all quorum writes up to this time.
+    caught_up_at: Timestamp,
     position: Option<PositionCheck>,
 }
 
@@ -90,7 +92,7 @@ impl SnapshotJob {
             compress: order.compress,
             key: order.encryption_key.as_deref().zip(ready.key.as_ref()),
             bytes_per_second: order.bytes_per_second,
-            started_at: ready.moment.at,
+            started_at: ready.caught_up_at,
             node: &desired.node.name,
             rack: &desired.node.rack,
             progress: &|bytes, stored| self.progress(bytes, stored),
@@ -146,16 +148,15 @@ impl SnapshotJob {
             client: self.snapshots.client.get(),
             admin: self.snapshots.site.admin(),
             desired: &self.desired,
-            attempt: self.order.attempt,
             max_wait: catch_up::CATCH_UP_TIMEOUT,
             waits: &|broken| self.say(broken.into_waiting()),
         };
-        let moment = catch_up.reached().await?;
+        let caught_up_at = catch_up.reached().await?;
         Ok(SnapshotInputs {
             bucket,
             key,
             store,
-            moment,
+            caught_up_at,
             position,
         })
     }
@@ -204,12 +205,10 @@ impl SnapshotJob {
         };
         let mut remover = (upload.store.format() == SnapshotFormat::Rdb)
             .then(|| HiddenKeyRemover::new(range_of(&self.desired), has_home, share));
-        let mut entry = match (&ready.position, remover.as_mut()) {
-            (Some(position), Some(remover)) => position.upload(self, upload, remover).await?,
-            (_, remover) => upload.run(remover).await?,
-        };
-        entry.source.doubt.clone_from(&ready.moment.doubt);
-        Ok(entry)
+        match (&ready.position, remover.as_mut()) {
+            (Some(position), Some(remover)) => position.upload(self, upload, remover).await,
+            (_, remover) => upload.run(remover).await,
+        }
     }
 }
 

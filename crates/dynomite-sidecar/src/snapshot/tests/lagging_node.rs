@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use dynomite_api::contract::{NodeDesired, Peer};
 use dynomite_protocol::order::{LogIndex, OrderPosition};
+use jiff::Timestamp;
 use serde_json::json;
 
 use super::TEST_TIMEOUT;
@@ -14,7 +15,7 @@ use crate::fixture;
 use crate::job_failure::JobFailure;
 use crate::peer_client::PeerClient;
 use crate::secure_port::tests::{Node, Pages, engine};
-use crate::snapshot::catch_up::{CatchUp, Moment};
+use crate::snapshot::catch_up::CatchUp;
 
 /// The test setup: this node's fake engine, and another replica.
 struct ReplicaPair {
@@ -51,12 +52,11 @@ impl ReplicaPair {
         }
     }
 
-    async fn catch_up(&self, attempt: u32, max_wait: Duration) -> Result<Moment, JobFailure> {
+    async fn catch_up(&self, max_wait: Duration) -> Result<Timestamp, JobFailure> {
         let catch_up = CatchUp {
             client: Some(&self.client),
             admin: self.admin,
             desired: &self.desired,
-            attempt,
             max_wait,
             waits: &|broken| self.waited.lock().expect("nobody panics").push(broken),
         };
@@ -81,8 +81,7 @@ async fn a_snapshot_waits_for_what_the_replicas_have() {
     let ring = ReplicaPair::new(3);
     receives(&ring.replica.pages, 9);
     receives(&ring.own, 9);
-    let moment = ring.catch_up(0, TEST_TIMEOUT).await.expect("it has all");
-    assert_eq!(moment.doubt, None);
+    ring.catch_up(TEST_TIMEOUT).await.expect("it has all");
     assert!(!ring.has_waited(), "it begins at once");
     // Let this node lag by two writes. While it waits for them, the replica receives more writes,
     // for which this node must not wait.
@@ -94,32 +93,24 @@ async fn a_snapshot_waits_for_what_the_replicas_have() {
         receives(&ring.replica.pages, 1000);
         receives(&ring.own, 9);
     };
-    let both = async { tokio::join!(ring.catch_up(0, TEST_TIMEOUT), arrives) };
+    let both = async { tokio::join!(ring.catch_up(TEST_TIMEOUT), arrives) };
     let (moment, ()) = tokio::time::timeout(TEST_TIMEOUT, both)
         .await
         .expect("it waits until they have arrived");
-    assert_eq!(moment.expect("they have arrived").doubt, None);
+    moment.expect("they have arrived");
 }
 
 #[tokio::test]
-async fn a_node_that_lacks_writes_leaves_the_snapshot_to_others_and_the_last_one_says_so() {
+async fn a_node_that_lacks_writes_leaves_the_snapshot_to_others() {
     let ring = ReplicaPair::new(3);
     receives(&ring.replica.pages, 9);
     receives(&ring.own, 7);
-    for attempt in [0, 1] {
-        let broken = ring.catch_up(attempt, Duration::ZERO).await;
-        let broken = broken.expect_err("two writes are missing");
-        assert_eq!((broken.reason, broken.retry), ("WritesMissing", true));
+    let broken = ring.catch_up(Duration::ZERO).await;
+    let broken = broken.expect_err("two writes are missing");
+    assert_eq!((broken.reason, broken.retry), ("WritesMissing", true));
+    for words in ["2 writes that node ring-dc1-a-0 has", "take a new backup"] {
+        assert!(broken.message.contains(words), "{broken:?}");
     }
-    let moment = ring
-        .catch_up(2, Duration::ZERO)
-        .await
-        .expect("it insists no more");
-    let doubt = moment.doubt.expect("it is said");
-    assert!(
-        doubt.starts_with("2 writes that node ring-dc1-a-0 has"),
-        "{doubt}"
-    );
 }
 
 #[tokio::test]
@@ -143,9 +134,9 @@ async fn a_snapshot_needs_the_entries_that_any_node_has_confirmed_on_receipt() {
     ] {
         confirms(ahead, Some(LogIndex(9)));
         confirms(level, None);
-        let broken = ring.catch_up(0, Duration::ZERO).await;
+        let broken = ring.catch_up(Duration::ZERO).await;
         let broken = broken.expect_err("no store has the last entries");
-        assert!(broken.message.starts_with("2 writes"), "{broken:?}");
+        assert!(broken.message.contains("2 writes"), "{broken:?}");
     }
 }
 
@@ -155,15 +146,10 @@ async fn a_node_that_reaches_no_majority_does_not_know_what_was_written() {
     receives(&ring.replica.pages, 9);
     receives(&ring.own, 9);
     let begun = Instant::now();
-    let broken = ring.catch_up(0, Duration::ZERO).await;
+    let broken = ring.catch_up(Duration::ZERO).await;
     let broken = broken.expect_err("two of five are none");
     assert!(broken.message.contains("2 of the 5 replicas"), "{broken:?}");
     assert!(begun.elapsed() < TEST_TIMEOUT);
-    let moment = ring
-        .catch_up(2, Duration::ZERO)
-        .await
-        .expect("it insists no more");
-    assert!(moment.doubt.is_some());
 }
 
 #[tokio::test]
@@ -179,10 +165,6 @@ async fn engines_without_write_numbers_do_not_delay_a_snapshot() {
                 receives(engine, last);
             }
         }
-        let moment = ring
-            .catch_up(0, Duration::ZERO)
-            .await
-            .expect("nobody knows");
-        assert_eq!(moment.doubt, None);
+        ring.catch_up(Duration::ZERO).await.expect("nobody knows");
     }
 }
