@@ -91,6 +91,7 @@
 //! | `proof` | `Prover`, `Opening` | when data counts as complete, and when it stops counting |
 //! | `rescale` | `Rescale` | saving the ring map, and moved keys |
 //! | `settings` | `Settings` | configuration files, and changes at run time |
+//! | `store_defaults` | | the values that undo removed settings |
 //! | `durability` | | the rules of a ring with `durability: Disk` |
 //! | `context` | | the five layers below, as one argument |
 //! | `recorder` | `Recorder` | every change of the node record |
@@ -137,6 +138,7 @@ mod rescale;
 mod restore;
 mod settings;
 mod state;
+mod store_defaults;
 mod store_files;
 mod time;
 mod volume;
@@ -165,3 +167,4 @@ pub use record::{
     HaltedProcesses, HeldRecord, LoadRecord, LoadStage, PreviousRecord, ProofRecord, Record,
     Rejoined, Started, Stopped,
 };
+pub use store_defaults::STORE_DEFAULTS;

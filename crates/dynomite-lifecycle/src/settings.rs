@@ -23,6 +23,7 @@ use crate::effect::{Command, NodeEffect, Why};
 use crate::event::{NotRendered, SettingFault};
 use crate::reason;
 use crate::record::Started;
+use crate::store_defaults::store_default;
 use crate::time::elapsed;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +41,8 @@ pub(crate) struct Settings {
     /// The previous engine settings, if the configuration files changed while the engine was
     /// starting. The engine may have read the old files.
     superseded: Option<EngineSettings>,
+    /// Like `superseded`, for the store.
+    superseded_store: Option<StoreSettings>,
     /// Whether the sidecar has been asked to write the configuration files for the current desired
     /// state.
     render_asked: bool,
@@ -73,6 +76,10 @@ const SAVE: &str = "save";
 const AUTO_REWRITE: &str = "auto-aof-rewrite-percentage";
 
 const SYNC: &str = "appendfsync";
+
+/// The store's setting for which keys it may evict. The sidecar changes it first, so that a ring
+/// has stopped evicting before it becomes durable or gets less memory.
+const POLICY: &str = "maxmemory-policy";
 
 /// The settings that may be set in a running store, under the store's names.
 fn settable(settings: &StoreSettings) -> BTreeMap<&str, String> {
@@ -116,8 +123,19 @@ impl Settings {
         let differs = |it: &NodeDesired| before.store != it.store || before.engine != it.engine;
         if cx.desired.get().is_some_and(differs) {
             self.refused.clear();
+            self.assume_unanswered(cx, &before.store);
             cx.store_process.reset_backoff(cx.now);
             cx.engine_process.reset_backoff(cx.now);
+        }
+    }
+
+    /// Records the unconfirmed settings that were just removed as applied, so that they are undone.
+    fn assume_unanswered(&self, cx: &mut Context, before: &StoreSettings) {
+        for (name, value) in &before.settings {
+            let is_removed = |it: &NodeDesired| !it.store.settings.contains_key(name);
+            if self.unanswered.contains_key(name) && cx.desired.get().is_some_and(is_removed) {
+                cx.record.setting_applied(&mut cx.outbox, name, value);
+            }
         }
     }
 
@@ -135,9 +153,12 @@ impl Settings {
             cx.warn(reason::SETTINGS_INVALID, why.clone());
         } else if let Some(desired) = cx.desired.get() {
             let written = (self.startable(cx, &desired.store), desired.engine.clone());
-            let before = self.rendered.replace(written);
+            let (store, engine) = self.rendered.replace(written).unzip();
+            if cx.store_process.is_starting() && self.superseded_store.is_none() {
+                self.superseded_store = store;
+            }
             if cx.engine_process.is_starting() && self.superseded.is_none() {
-                self.superseded = before.map(|(_, engine)| engine);
+                self.superseded = engine;
             }
         }
     }
@@ -159,6 +180,19 @@ impl Settings {
         // read them.
         self.refused.retain(|_, refused| refused.fault.is_bad());
         cx.record.store_started(&mut cx.outbox, started);
+        // Assume that the store has read the earlier file, so that its values are replaced or undone.
+        // The exception is a line with which the store would not have started.
+        let Some(earlier) = self.superseded_store.take() else {
+            return;
+        };
+        for (name, value) in settable(&earlier) {
+            if earlier.settings.contains_key(name)
+                && !self.refused.contains_key(name)
+                && in_force(cx, name).as_ref() != Some(&value)
+            {
+                cx.record.setting_applied(&mut cx.outbox, name, &value);
+            }
+        }
     }
 
     pub(crate) fn handle_engine_start(&mut self, cx: &mut Context) {
@@ -242,7 +276,9 @@ impl Settings {
             })
             .min_by_key(|(name, value)| {
                 let bytes = |text: &str| text.parse::<u64>().ok();
-                *name != BACKLOG || in_force(cx, name).as_deref().and_then(bytes) < bytes(value)
+                let shrinks_backlog = *name == BACKLOG
+                    && in_force(cx, name).as_deref().and_then(bytes) >= bytes(value);
+                (!name.eq_ignore_ascii_case(POLICY), !shrinks_backlog)
             })
             .map(|(name, value)| (name.to_owned(), value))
     }
@@ -411,20 +447,18 @@ impl Settings {
                 names.extend(changed.map(|(name, _)| format!("store.{name}")));
             }
             for (name, refused) in &self.refused {
-                if !refused.fault.is_bad() && wanted.get(name.as_str()) == Some(&refused.value) {
+                // A restart also undoes a removed setting whose default the store has rejected.
+                let is_default =
+                    !store.settings.contains_key(name) && store_default(name).is_some();
+                if (is_default || !refused.fault.is_bad())
+                    && wanted.get(name.as_str()) == Some(&refused.value)
+                {
                     names.push(format!("store.{name}"));
                 }
             }
-            // A removed setting needs a restart, because the store cannot be asked for its default
-            // value.
-            for name in settable(&started.settings)
-                .into_keys()
-                .chain(cx.record.live.keys().map(String::as_str))
-            {
-                if !wanted.contains_key(name) {
-                    names.push(format!("store.{name}"));
-                }
-            }
+            // A removed setting needs a restart if its default is unknown.
+            let removed = names_in_force(cx).filter(|name| !wanted.contains_key(name));
+            names.extend(removed.map(|name| format!("store.{name}")));
         }
         names.sort();
         names.dedup();
@@ -441,25 +475,29 @@ fn is_own_engine(cx: &Context) -> Option<bool> {
 }
 
 /// The settings that the running store should have. These are the desired settings, except that
-/// automatic AOF rewrites are off while the volume is too full for one. Settings that were
-/// overridden earlier, for example for `durability: Disk`, return to their defaults.
-fn running_settings<'a>(cx: &Context, wanted: &'a StoreSettings) -> BTreeMap<&'a str, String> {
+/// automatic AOF rewrites are off while the volume is too full for one. Removed settings return to
+/// their defaults, as far as those are known.
+fn running_settings<'a>(cx: &'a Context, wanted: &'a StoreSettings) -> BTreeMap<&'a str, String> {
     let mut all = settable(wanted);
-    for (name, usual) in [
-        (AUTO_REWRITE, "100"),
-        (SYNC, "everysec"),
-        ("no-appendfsync-on-rewrite", "no"),
-    ] {
-        if in_force(cx, name).is_some() && !all.keys().any(|it| it.eq_ignore_ascii_case(name)) {
-            all.insert(name, usual.to_owned());
-        }
-    }
+    let is_removed = |name: &&str| !all.keys().any(|it| it.eq_ignore_ascii_case(name));
+    let removed = names_in_force(cx).filter(is_removed);
+    let defaults: Vec<_> = removed
+        .filter_map(|name| Some((name, store_default(name)?.to_owned())))
+        .collect();
+    all.extend(defaults);
     // Turn off automatic rewrites while the volume is too full for one. A rewrite would fill the
     // volume, and would do so on all replicas at once.
     if cx.lack_for_rewrite().is_some() {
         all.insert(AUTO_REWRITE, "0".to_owned());
     }
     all
+}
+
+/// The names of the settings that the sidecar has given the running store. A name may occur twice.
+fn names_in_force(cx: &Context) -> impl Iterator<Item = &str> {
+    let started = cx.record.store.iter();
+    let started = started.flat_map(|it| settable(&it.settings).into_keys());
+    started.chain(cx.record.live.keys().map(String::as_str))
 }
 
 /// The value that the sidecar has given the running store for a setting.

@@ -267,3 +267,66 @@ fn only_more_than_16_databases_need_a_restart() {
         assert_eq!(world.life.restart_required().len(), restarts, "{count}");
     }
 }
+
+#[test]
+fn a_removed_setting_returns_to_its_default_or_asks_for_a_restart() {
+    for (name, value, default) in [
+        ("maxmemory-policy", "allkeys-lru", Some("noeviction")),
+        ("MaxMemory-Policy", "allkeys-lru", Some("noeviction")),
+        ("appendfsync", "always", Some("everysec")),
+        ("lazyfree-lazy-expire", "yes", None),
+    ] {
+        for history in ["in the file", "set", "not confirmed", "another sidecar"] {
+            let mut given = desired();
+            if history == "in the file" {
+                given.store.settings.insert(name.into(), value.into());
+            }
+            let mut world = World::new(given);
+            world.until_ready();
+            world.settings_time_out = history == "not confirmed";
+            set(&mut world, name, value);
+            if history == "another sidecar" {
+                world.sidecar_restarts();
+                world.until_ready();
+            }
+            world.desire(|desired| desired.store.settings.clear());
+            world.settings_time_out = false;
+            world.steps(200);
+            let restarts = Vec::from_iter(default.is_none().then(|| format!("store.{name}")));
+            assert_eq!(world.life.restart_required(), restarts, "{name} {history}");
+            if let Some(default) = default {
+                assert_eq!(world.record.live[name], default, "{history}");
+            }
+            world.kill(ProcessName::Store);
+            world.until_ready();
+            world.steps(20);
+            assert!(world.life.restart_required().is_empty() && world.record.live.is_empty());
+        }
+    }
+}
+
+#[test]
+fn a_store_stops_evicting_before_it_syncs() {
+    let mut world = World::new(desired());
+    world.until_ready();
+    set(&mut world, "maxmemory-policy", "allkeys-lru");
+    world.desire(|it| it.store.settings = [("appendfsync".into(), "always".into())].into());
+    world.steps(20);
+    let place = |text| world.log.iter().position(|it| it.contains(text)).unwrap();
+    assert!(place("value: \"noeviction\"") < place("value: \"always\""));
+}
+
+#[test]
+fn a_store_that_starts_while_a_setting_is_removed_may_have_it() {
+    let mut given = desired();
+    let policy = ("maxmemory-policy".to_owned(), "allkeys-lru".to_owned());
+    given.store.settings.extend([policy]);
+    let mut world = World::new(given);
+    world.store_launcher = false;
+    world.steps(5);
+    world.desire(|desired| desired.store.settings.clear());
+    world.store_launcher = true;
+    world.until_ready();
+    world.steps(20);
+    assert_eq!(world.record.live["maxmemory-policy"], "noeviction");
+}

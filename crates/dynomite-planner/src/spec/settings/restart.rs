@@ -42,13 +42,18 @@ const STORE_RESTART: &[&str] = &[
 /// The name under which a node reports a change of its memory limit for data.
 const MEMORY: &str = "maxmemory";
 
-/// Whether the operator already replaces pods when one of the `reported` settings changes, because
-/// the setting is part of the pod's revision. If a new pod still reports such a setting as waiting
-/// for a restart, the pod has started with the old configuration that was saved on its volume.
+/// Whether the operator replaces a pod whose node reports these settings as waiting for a restart.
+///
+/// It does so for a setting that is part of the pod's revision. If a new pod still reports such a
+/// setting, the pod has started with the old configuration that was saved on its volume. It also
+/// does so for a setting that was removed from the spec, which only a restart resets to its default.
 pub(crate) fn restart_is_decided(cluster: &Cluster, reported: &[String]) -> bool {
     reported.iter().any(|name| match name.split_once('.') {
         Some(("dynomite", _)) => true,
-        Some(("store", key)) => key == "persistence" || is_read_at_start(cluster, key),
+        Some(("store", key)) => {
+            let is_removed = !cluster.store.settings.contains_key(key);
+            key == "persistence" || is_removed || is_read_at_start(cluster, key)
+        }
         _ => false,
     })
 }

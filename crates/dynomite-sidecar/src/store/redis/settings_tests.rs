@@ -6,6 +6,7 @@ use std::process::Command;
 
 use dynomite_api::contract::SettingsByName;
 use dynomite_api::settings::{EffectiveSettings, Treatment, treatment};
+use dynomite_lifecycle::STORE_DEFAULTS;
 use dynomite_protocol::store::lifted_limits::{BUFFER_LIMIT, ClientLimits, lift_all};
 use dynomite_rig::{Store, stores};
 use redis::ConnectionAddr;
@@ -61,6 +62,17 @@ async fn the_table_has_every_setting_of_every_store() {
             "sort these settings of {} into store_keys.rs: {missing:?}",
             server.display()
         );
+    }
+}
+
+#[tokio::test]
+async fn every_store_has_the_defaults_that_undo_removed_settings() {
+    for server in stores::releases() {
+        let all = started_with(&server, SettingsByName::new()).await;
+        // Leave out `maxclients`, which a store lowers to fit its limit of open files.
+        for (name, value) in STORE_DEFAULTS.iter().filter(|it| it.0 != "maxclients") {
+            assert_eq!(all[*name], *value, "{name} of {}", server.display());
+        }
     }
 }
 
