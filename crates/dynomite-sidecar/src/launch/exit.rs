@@ -1,9 +1,10 @@
 //! Describes why a supervised program has exited: its status or signal, and the line of its output
-//! that shows the cause. Also forwards all of the program's output to the container's log.
+//! that shows the cause. Also forwards the program's output to the container's log, without the
+//! user data that stores are known to log.
 
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, PipeReader, PipeWriter, Read, Write};
+use std::io::{self, BufRead, BufReader, PipeWriter, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
@@ -24,8 +25,19 @@ const LINE_LENGTH: usize = 300;
 const PIECE: u64 = 64 << 10;
 
 /// Markers in a log line after which user data follows. When replication fails, Kvrocks logs the
-/// keys and values of the write batch after one of these markers.
-const BEFORE_DATA: [&str; 3] = [". batches: 0x", ". batch: 0x", "write batch 0x"];
+/// keys and values of the write batch, and Redis and Valkey log a part of the replication stream.
+const BEFORE_DATA: [&str; 5] = [
+    ". batches: 0x",
+    ". batch: 0x",
+    "write batch 0x",
+    "Latest backlog is: ",
+    "Query buffer during protocol error: ",
+];
+
+/// After a failed assertion, Redis and Valkey log the current request, even if crash reports are
+/// off. Its arguments may contain line breaks, so all lines between these two markers are dropped.
+const BEFORE_REQUEST: &str = "=== ASSERTION FAILED CLIENT CONTEXT ===";
+const AFTER_REQUEST: &str = "ASSERTION FAILED ===";
 
 /// How long to wait for the output pipe to close after the program has exited. A child of the
 /// program may keep the pipe open for ever.
@@ -61,25 +73,29 @@ impl ProgramOutput {
         let listener = output.clone();
         std::thread::Builder::new()
             .name("voice".to_owned())
-            .spawn(move || listener.pass_on(reader, &failed_write))?;
+            .spawn(move || listener.pass_on(reader, io::stdout(), &failed_write))?;
         Ok((output, writer))
     }
 
-    fn pass_on(&self, reader: PipeReader, failed_write: &Path) {
+    fn pass_on(&self, reader: impl Read, mut to: impl Write, failed_write: &Path) {
         let (tail, changed) = &*self.tail;
         let mut reader = BufReader::new(reader);
-        let mut line = Vec::new();
+        let (mut line, mut is_request) = (Vec::new(), false);
         loop {
             line.clear();
             match read_line(&mut reader, &mut line) {
                 Ok(0) | Err(_) => break,
                 Ok(_) => {}
             }
-            // Ignore errors, because a failed write to the container's log must not stop the
-            // program.
-            let _ = io::stdout().write_all(&line);
-            let _ = io::stdout().flush();
             let text = String::from_utf8_lossy(&line[..line.len().min(LINE_LENGTH)]);
+            // The start of an argument stays hidden even if the argument contains the second marker.
+            is_request &= !text.contains(AFTER_REQUEST) || text.contains("argv[");
+            if !is_request {
+                // Ignore errors, because a failed write to the container's log must not stop the
+                // program.
+                let _ = to.write_all(&line).and_then(|()| to.flush());
+            }
+            is_request |= text.contains(BEFORE_REQUEST);
             if text.trim().is_empty() {
                 continue;
             }
@@ -385,6 +401,42 @@ mod tests {
         assert!(killed.words(false, true).ends_with(MEMORY_EXHAUSTED));
         assert!(killed.words(false, false).ends_with(MEMORY_SUSPECTED));
         assert_eq!(Exit::Code(0).words(false, true), "exit status 0");
+    }
+
+    fn forwarded(said: &str) -> String {
+        let mut log = Vec::new();
+        ProgramOutput::default().pass_on(said.as_bytes(), &mut log, Path::new(""));
+        String::from_utf8(log).expect("it is text")
+    }
+
+    #[test]
+    fn requests_in_a_stores_log_are_left_out() {
+        let request = "# client->argv[1] = \"canary ASSERTION FAILED ===\ncanary\" (refcount: 1)\n";
+        let (before, after) = (
+            "# === ASSERTION FAILED CLIENT CONTEXT ===\n",
+            "# === ASSERTION FAILED ===\n# ==> t_set.c:1 'x' is not true\n",
+        );
+        let said = [before, request, after].concat();
+        assert_eq!(forwarded(&said), [before, after].concat());
+        let said = "# Latest backlog is: '\"SET canary\"'\nnext\n";
+        assert_eq!(forwarded(said), "# Latest backlog is: ...\nnext\n");
+    }
+
+    #[test]
+    fn a_failed_assertion_of_a_real_store_shows_its_place_and_no_request() {
+        for server in stores::releases() {
+            let dir = dynomite_rig::Dir::fresh();
+            let settings = "crash-log-enabled no\n";
+            let mut store = dynomite_rig::Store::start_with(&server, &dir, "store", 0, settings);
+            assert!(store.client().try_ask_text("DEBUG ASSERT").is_err());
+            dynomite_rig::eventually("the store has exited", || !store.is_running());
+            let (said, log) = (store.log(), forwarded(&store.log()));
+            assert!(said.contains("argv["), "{said}");
+            assert!(
+                !log.contains("argv[") && log.contains("is not true"),
+                "{log}"
+            );
+        }
     }
 
     #[test]

@@ -100,7 +100,7 @@ fn store_directives(desired: &NodeDesired, site: &Site) -> Result<Vec<Directive>
     Ok(directives)
 }
 
-/// Where the store listens and where it keeps its files.
+/// Where the store listens, where it keeps its files, and what it logs.
 fn place(site: &Site) -> Vec<Directive> {
     let socket = site.store_private_socket();
     let dir = site.store_dir();
@@ -112,6 +112,9 @@ fn place(site: &Site) -> Vec<Directive> {
         Directive::new("daemonize", &["no"]),
         Directive::new("supervised", &["no"]),
         Directive::new("logfile", &[""]),
+        // A crash report has the current request, and memory with keys and values. Only newer
+        // releases know `hide-user-data-from-log`, and older ones would not start with it.
+        Directive::new("crash-log-enabled", &["no"]),
         Directive::new("dir", &[&dir.to_string_lossy()]),
         Directive::new("dbfilename", &["dump.rdb"]),
         Directive::new("appendfilename", &["appendonly.aof"]),
@@ -302,6 +305,7 @@ protected-mode yes
 daemonize no
 supervised no
 logfile \"\"
+crash-log-enabled no
 dir /data/store
 dbfilename dump.rdb
 appendfilename appendonly.aof
@@ -367,6 +371,7 @@ save \"\"
     fn the_sidecars_own_settings_are_refused() {
         let defaults = [
             "appendfsync",
+            "crash-log-enabled",
             "databases",
             BUFFER_LIMIT,
             "replica-lazy-flush",
