@@ -272,20 +272,8 @@ impl Globe {
             })
         })?;
         for side in 0..3 {
-            let mut read = || {
-                let id =
-                    self.sides[side].judged_by(&mut self.judge, |it| it.submit(0, false, true));
-                self.run_until(|globe| globe.judge.has_succeeded(id))
-            };
-            // Retry once, because a leader that has just loaded a full copy fails requests for one
-            // request timeout.
-            read().or_else(|it| {
-                if it == Violation::NoRecovery {
-                    read()
-                } else {
-                    Err(it)
-                }
-            })?;
+            let id = self.sides[side].judged_by(&mut self.judge, |it| it.submit(0, false, true));
+            self.run_until(|globe| globe.judge.has_succeeded(id))?;
         }
         Ok(())
     }
