@@ -34,7 +34,7 @@ fn count_everywhere(ring: &SidecarRing, count: &mut u32) {
 #[test]
 fn a_durable_ring_that_serves_again_answers_at_once() {
     // Use a long request timeout, so that a wait for it cannot hide behind a slow start.
-    const TIMEOUT: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_mins(1);
     let durable = |desired: &mut NodeDesired| {
         desired.log.is_durable = true;
         desired.engine.timeout_ms = TIMEOUT.as_millis().try_into().unwrap();
@@ -52,7 +52,9 @@ fn a_durable_ring_that_serves_again_answers_at_once() {
             });
             count_everywhere(&ring, &mut count);
             if is_clean {
-                all.iter().for_each(|node| ring.stop(*node));
+                for node in ring.nodes() {
+                    ring.stop(node);
+                }
             } else {
                 ring.switch(&all, false);
             }
@@ -63,8 +65,7 @@ fn a_durable_ring_that_serves_again_answers_at_once() {
             ring.switch(&all, true);
             ring.wait_until_all_serve();
             count_everywhere(&ring, &mut count);
-            println!("clean: {is_clean}, {:?}", begun.elapsed());
-            assert!(begun.elapsed() < TIMEOUT);
+            assert!(begun.elapsed() < TIMEOUT, "clean stop: {is_clean}");
         }
     }
 }

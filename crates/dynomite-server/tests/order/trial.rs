@@ -44,8 +44,7 @@ impl Trial {
         let programs = SidecarRing::programs(PROGRAM, store.to_owned())?;
         let ring = SidecarRing::on_disks(programs, mebibytes, |it| {
             it.log.is_durable = is_durable;
-            // Use a short request timeout, to speed up the test. After a power cut, a ring waits
-            // for one request timeout, so that no old request can still arrive.
+            // Use a short request timeout, so that requests in flight at a power cut end soon.
             it.engine.timeout_ms = 1000;
             it.engine
                 .settings
