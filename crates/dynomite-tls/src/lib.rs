@@ -1,4 +1,8 @@
-//! Chooses the cryptography provider that all TLS connections use.
+//! Chooses the cryptography provider that all TLS connections use. With the feature `authority`, also
+//! issues the certificates of a ring.
+
+#[cfg(feature = "authority")]
+pub mod authority;
 
 use rustls::crypto::CryptoProvider;
 

@@ -1,22 +1,16 @@
 //! Reads the validity, names and CAs of certificates. Rejects a certificate that an engine could
 //! not present in a TLS handshake.
 
-use std::net::IpAddr;
-
 use dynomite_planner::{CertificateFacts, SecretFacts, renewal_time};
 use dynomite_snapshot::sha256::Sha256;
-use jiff::Timestamp;
+use dynomite_tls::authority::{dns_names, parsed, pem_blocks, private_key, span};
 use k8s_openapi::api::core::v1::Secret;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use rustls::{InconsistentKeys, RootCertStore};
-use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-use super::{
-    KEY_CA, KEY_CA_PRIVATE, KEY_CERTIFICATE, KEY_PRIVATE, certificates, pem_blocks, private_key,
-    value,
-};
+use super::{KEY_CA, KEY_CA_PRIVATE, KEY_CERTIFICATE, KEY_PRIVATE, certificates, value};
 
 /// Describes the server certificate that Redis clients see, or says why an engine could not use it.
 /// All three arguments are PEM.
@@ -92,43 +86,9 @@ pub fn secret_facts(secret: &Secret) -> SecretFacts {
     }
 }
 
-fn parsed<'a>(der: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
-    Some(X509Certificate::from_der(der).ok()?.1)
-}
-
 fn is_signed(leaf: &CertificateDer<'_>, ca: &CertificateDer<'_>) -> bool {
     let both = parsed(leaf).zip(parsed(ca));
     both.is_some_and(|(leaf, ca)| leaf.verify_signature(Some(ca.public_key())).is_ok())
-}
-
-fn span(der: &CertificateDer<'_>) -> Option<(Timestamp, Timestamp)> {
-    let certificate = parsed(der)?;
-    let validity = certificate.validity();
-    Some((
-        Timestamp::from_second(validity.not_before.timestamp()).ok()?,
-        Timestamp::from_second(validity.not_after.timestamp()).ok()?,
-    ))
-}
-
-/// The host names and addresses of a certificate.
-fn dns_names(der: &CertificateDer<'_>) -> Vec<String> {
-    let Some(certificate) = parsed(der) else {
-        return Vec::new();
-    };
-    let names = certificate.subject_alternative_name().ok().flatten();
-    names
-        .into_iter()
-        .flat_map(|extension| extension.value.general_names.iter())
-        .filter_map(|name| match name {
-            GeneralName::DNSName(name) => Some((*name).to_owned()),
-            GeneralName::IPAddress(bytes) => <[u8; 4]>::try_from(*bytes)
-                .map(IpAddr::from)
-                .or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from))
-                .ok()
-                .map(|address| address.to_string()),
-            _ => None,
-        })
-        .collect()
 }
 
 fn digest(der: &CertificateDer<'static>) -> String {

@@ -1,5 +1,4 @@
-//! Issues the certificates of a ring. It sets their validity and keys, and decides which CAs stay
-//! trusted.
+//! Fills the Secrets with the certificates of a ring.
 //!
 //! ```text
 //! CA (10 years) --+-- operator's client certificate (CN dynomite-operator)
@@ -16,57 +15,22 @@ pub mod inspection;
 use std::collections::BTreeMap;
 
 use dynomite_api::contract::{CN_ADMIN, CN_NODE, CN_OPERATOR};
-use jiff::tz::TimeZone;
-use jiff::{Timestamp, ToSpan, Zoned};
+use dynomite_tls::authority::{Authority, Pair, pem_blocks};
+pub use dynomite_tls::authority::{
+    CertificateError, KEY_CA, KEY_CA_PRIVATE, KEY_CERTIFICATE, KEY_PRIVATE, certificates,
+};
+use jiff::Timestamp;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
-use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
-};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 
-/// How long a CA is valid, years.
-pub(crate) const CA_VALIDITY_YEARS: i64 = 10;
 /// How long a leaf certificate is valid, days.
 const LEAF_VALIDITY_DAYS: i64 = 365;
-/// How many CAs `ca.crt` holds at most, the newest included.
-const TRUSTED_CAS_MAX: usize = 3;
 
 /// Common name of the certificate that Redis clients see. No port accepts it as a client
 /// certificate.
 const CN_SERVER: &str = "dynomite-server";
 
-/// The name of the Secret's entry that holds the certificate, as PEM.
-pub const KEY_CERTIFICATE: &str = "tls.crt";
-/// The name of the Secret's entry that holds the private key, as PEM.
-pub const KEY_PRIVATE: &str = "tls.key";
-/// The name of the Secret's entry that holds the trusted CAs, as PEM, newest first.
-pub const KEY_CA: &str = "ca.crt";
-/// The name of the entry in the CA's Secret that holds the CA's private key, as PEM.
-pub const KEY_CA_PRIVATE: &str = "ca.key";
-
-/// Why certificates could not be issued. Never holds key material.
-#[derive(Debug, thiserror::Error)]
-pub enum CertificateError {
-    #[error("creating a certificate: {0}")]
-    Make(#[from] rcgen::Error),
-    /// The CA's Secret does not hold a usable CA.
-    #[error("the Secret of the CA has no usable {0}")]
-    Missing(&'static str),
-    #[error("the certificate's expiry date is out of range: {0}")]
-    Calendar(#[from] jiff::Error),
-}
-
 type SecretData = BTreeMap<String, ByteString>;
-
-/// A certificate and its key, PEM.
-#[derive(Clone, PartialEq, Eq)]
-struct Pair {
-    certificate: String,
-    key: String,
-}
 
 /// The content of the CA's Secret: a new CA, and the operator's certificate, signed by it.
 ///
@@ -76,23 +40,12 @@ pub fn new_ca(
     trusted: Option<&[u8]>,
     now: Timestamp,
 ) -> Result<SecretData, CertificateError> {
-    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-    let mut params = validity(CertificateParams::default(), now, 366 * CA_VALIDITY_YEARS)?;
-    params.distinguished_name.push(
-        DnType::CommonName,
-        format!("dynomite CA of {cluster}, {now:.0}"),
-    );
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    let certificate = params.self_signed(&key)?.pem();
-    let mut bundle = certificate.clone();
-    let trusted = pem_blocks(trusted.unwrap_or_default());
-    bundle.extend(trusted.into_iter().take(TRUSTED_CAS_MAX - 1));
-    let issuer = Issuer::from_ca_cert_pem(&certificate, KeyPair::from_pem(&key.serialize_pem())?)?;
-    let operator = leaf(CN_OPERATOR, &[], &issuer, now)?;
+    let ca = dynomite_tls::authority::new_ca(cluster, trusted.unwrap_or_default(), now)?;
+    let authority = Authority::from_pem(ca.certificate.as_bytes(), ca.key.as_bytes())?;
+    let operator = authority.issue(CN_OPERATOR, &[], now, LEAF_VALIDITY_DAYS)?;
     Ok(content([
-        (KEY_CA, bundle),
-        (KEY_CA_PRIVATE, key.serialize_pem()),
+        (KEY_CA, ca.certificate),
+        (KEY_CA_PRIVATE, ca.key),
         (KEY_CERTIFICATE, operator.certificate),
         (KEY_PRIVATE, operator.key),
     ]))
@@ -101,7 +54,7 @@ pub fn new_ca(
 /// The content of the CA's Secret with a new certificate for the operator, signed by the existing
 /// CA.
 pub fn renew_operator(ca: &Secret, now: Timestamp) -> Result<SecretData, CertificateError> {
-    let operator = leaf(CN_OPERATOR, &[], &issuer(ca)?, now)?;
+    let operator = leaf(CN_OPERATOR, &[], ca, now)?;
     let mut data = ca.data.clone().unwrap_or_default();
     data.extend(content([
         (KEY_CERTIFICATE, operator.certificate),
@@ -116,13 +69,13 @@ pub fn new_node(
     dns_names: &[String],
     now: Timestamp,
 ) -> Result<SecretData, CertificateError> {
-    let node = leaf(CN_NODE, dns_names, &issuer(ca)?, now)?;
+    let node = leaf(CN_NODE, dns_names, ca, now)?;
     with_ca(ca, node)
 }
 
 /// The content of the admin Secret, signed by the CA of `ca`.
 pub fn new_admin(ca: &Secret, now: Timestamp) -> Result<SecretData, CertificateError> {
-    let admin = leaf(CN_ADMIN, &[], &issuer(ca)?, now)?;
+    let admin = leaf(CN_ADMIN, &[], ca, now)?;
     with_ca(ca, admin)
 }
 
@@ -133,7 +86,7 @@ pub fn new_server(
     names: &[String],
     now: Timestamp,
 ) -> Result<SecretData, CertificateError> {
-    let mut data = with_ca(ca, leaf(CN_SERVER, names, &issuer(ca)?, now)?)?;
+    let mut data = with_ca(ca, leaf(CN_SERVER, names, ca, now)?)?;
     // Include only the newest CA, because applications must stop trusting an old CA once the
     // rotation's overlap period has ended.
     let newest = pem_blocks(value(ca, KEY_CA).unwrap_or_default())
@@ -158,77 +111,15 @@ pub fn value<'a>(secret: &'a Secret, key: &str) -> Option<&'a [u8]> {
         .map(|bytes| bytes.0.as_slice())
 }
 
-/// The certificates in a PEM text, skipping invalid entries.
-pub fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
-    CertificateDer::pem_slice_iter(pem)
-        .filter_map(Result::ok)
-        .collect()
-}
-
-fn issuer(ca: &Secret) -> Result<Issuer<'static, KeyPair>, CertificateError> {
-    let authorities = certificates(value(ca, KEY_CA).unwrap_or_default());
-    let newest = authorities
-        .first()
-        .ok_or(CertificateError::Missing(KEY_CA))?;
-    let key = value(ca, KEY_CA_PRIVATE)
-        .and_then(private_key)
-        .ok_or(CertificateError::Missing(KEY_CA_PRIVATE))?;
-    Ok(Issuer::from_ca_cert_der(newest, key)?)
-}
-
-pub(crate) fn private_key(pem: &[u8]) -> Option<KeyPair> {
-    KeyPair::from_pem(std::str::from_utf8(pem).ok()?).ok()
-}
-
 fn leaf(
     common_name: &str,
     dns_names: &[String],
-    issuer: &Issuer<'_, KeyPair>,
+    ca: &Secret,
     now: Timestamp,
 ) -> Result<Pair, CertificateError> {
-    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-    let mut params = validity(CertificateParams::new(dns_names)?, now, LEAF_VALIDITY_DAYS)?;
-    params
-        .distinguished_name
-        .push(DnType::CommonName, common_name);
-    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-    if !dns_names.is_empty() {
-        params
-            .extended_key_usages
-            .push(ExtendedKeyUsagePurpose::ServerAuth);
-    }
-    params.use_authority_key_identifier_extension = true;
-    Ok(Pair {
-        certificate: params.signed_by(&key, issuer)?.pem(),
-        key: key.serialize_pem(),
-    })
-}
-
-/// Sets the validity period. It begins a day early, because the clocks of Kubernetes nodes differ.
-fn validity(
-    mut params: CertificateParams,
-    now: Timestamp,
-    days: i64,
-) -> Result<CertificateParams, CertificateError> {
-    let today: Zoned = now.to_zoned(TimeZone::UTC);
-    let date = |zoned: Zoned| -> Result<_, CertificateError> {
-        let (month, day) = (zoned.month().unsigned_abs(), zoned.day().unsigned_abs());
-        Ok(rcgen::date_time_ymd(i32::from(zoned.year()), month, day))
-    };
-    params.not_before = date(today.checked_sub(1.day())?)?;
-    params.not_after = date(today.checked_add(days.days())?)?;
-    Ok(params)
-}
-
-/// The certificate blocks of a PEM text, verbatim, without the text between them.
-pub(crate) fn pem_blocks(pem: &[u8]) -> Vec<String> {
-    const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
-    const END: &str = "-----END CERTIFICATE-----";
-    let text = String::from_utf8_lossy(pem);
-    text.split(END)
-        .filter_map(|part| part.find(BEGIN).map(|at| format!("{}{END}\n", &part[at..])))
-        .collect()
+    let entry = |name| value(ca, name).unwrap_or_default();
+    let authority = Authority::from_pem(entry(KEY_CA), entry(KEY_CA_PRIVATE))?;
+    authority.issue(common_name, dns_names, now, LEAF_VALIDITY_DAYS)
 }
 
 fn content<const N: usize>(pairs: [(&str, String); N]) -> BTreeMap<String, ByteString> {
@@ -240,6 +131,7 @@ fn content<const N: usize>(pairs: [(&str, String); N]) -> BTreeMap<String, ByteS
 
 #[cfg(test)]
 mod tests {
+    use dynomite_tls::authority::TRUSTED_CAS_MAX;
     use jiff::SignedDuration;
 
     use super::*;
