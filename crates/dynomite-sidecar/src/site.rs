@@ -213,6 +213,13 @@ impl Site {
         SocketAddr::new(self.local, self.ports.admin)
     }
 
+    /// A second address for the plain HTTP port, if `listen` does not cover loopback. The engine
+    /// needs it, because the sidecar gives the seeds only to callers on loopback.
+    pub(crate) fn plain_port_on_loopback(&self) -> Option<SocketAddr> {
+        let is_covered = self.listen.is_unspecified() || self.listen.is_loopback();
+        (!is_covered).then_some(SocketAddr::new(self.local, self.ports.plain))
+    }
+
     pub fn replication(&self) -> SocketAddr {
         SocketAddr::new(self.local, self.ports.replication)
     }

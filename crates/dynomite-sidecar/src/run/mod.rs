@@ -152,6 +152,11 @@ pub async fn main(
         inputs.clone(),
         Arc::clone(&traffic),
     );
+    if let Some(address) = site.plain_port_on_loopback() {
+        let listener = http::listen(address.ip(), address.port());
+        let listener = listener.with_context(|| format!("cannot listen at {address}"))?;
+        tokio::spawn(plain.clone().run(listener));
+    }
     let secure = secure_port::serve(
         &site,
         credentials.clone(),
