@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use dynomite_api::contract::{CN_NODE, NodeAccess, NodeDesired};
 use dynomite_lifecycle::gets_peer_certificate;
-use dynomite_protocol::access::{AccessFile, PeerTls};
+use dynomite_protocol::access::{AccessFile, ClientTls, PeerTls};
 use tokio::time::Instant;
 
 use super::disk::DiskError;
@@ -83,11 +83,15 @@ impl AccessFiles {
         if access.peer_tls_required && peers.is_none() {
             return Err(DiskError::NoCertificate(site.tls_dir.clone()));
         }
+        let clients = access.clients.clone().map(|clients| {
+            with_own_certificate(clients, identity.as_deref())
+                .ok_or_else(|| DiskError::NoCertificate(site.tls_dir.clone()))
+        });
         let file = AccessFile {
             id: access.id.clone(),
             users: access.users.clone(),
             allow_anonymous: access.allow_anonymous,
-            clients: access.clients.clone(),
+            clients: clients.transpose()?,
             peers,
             local_socket: (!access.id.is_empty())
                 .then(|| site.engine_socket().display().to_string()),
@@ -128,6 +132,21 @@ impl AccessFiles {
         }
         Arc::clone(shown)
     }
+}
+
+/// Fills in the node's own certificate if the settings have no certificate for clients, and the
+/// ring's CA if they require client certificates but name no CA. A ring without an operator then
+/// renews everything by replacing the files of its TLS directory.
+fn with_own_certificate(mut clients: ClientTls, own: Option<&PemFiles>) -> Option<ClientTls> {
+    if clients.certificate.is_empty() {
+        let own = own?;
+        clients.certificate.clone_from(&own.certificate);
+        clients.key.clone_from(&own.key);
+        if clients.certificate_required && clients.trusted.is_empty() {
+            clients.trusted.clone_from(&own.authorities);
+        }
+    }
+    Some(clients)
 }
 
 /// Replaces a file atomically. Only the pod's user and group may read it.

@@ -39,7 +39,7 @@ pub(super) enum DiskError {
     TooManySets { count: usize, path: PathBuf },
     #[error("a copy needs {needed} bytes, and the volume has {free} free")]
     NoRoom { needed: u64, free: u64 },
-    #[error("peers need TLS, and {} holds no valid certificate", .0.display())]
+    #[error("the ring needs TLS, and {} holds no valid certificate", .0.display())]
     NoCertificate(PathBuf),
     #[error(transparent)]
     Setting(#[from] SettingError),
