@@ -8,7 +8,10 @@ use crate::recovery::{Replicas, Verdict};
 use crate::{NodeDir, Request, report};
 use anyhow::{Result, bail, ensure};
 use dynomite_api::contract::{Grant, NodeReport};
+use dynomite_protocol::seeds::endpoint;
+use jiff::Timestamp;
 
+use crate::credentials::expiry_warning;
 use crate::foreground::say;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -31,16 +34,21 @@ fn holds_within(limit: Duration, mut holds: impl FnMut() -> bool) -> bool {
     true
 }
 
-/// The nodes of the ring that runs in `dir`.
-fn running(dir: &Path) -> Result<Vec<NodeDir>> {
+/// The nodes of the ring in `dir`. Fails if `must_run_here` is true for all nodes, and no node runs.
+fn running(dir: &Path, must_run_here: fn(&NodeDir) -> bool) -> Result<Vec<NodeDir>> {
     let (nodes, shown) = (NodeDir::all_in(dir)?, dir.display());
     ensure!(
         !nodes.is_empty(),
         "there is no ring in {shown}: run `dynomite-local start`, or name its directory with --dir"
     );
     ensure!(
-        nodes.iter().any(NodeDir::is_running),
-        "the ring in {shown} does not run: start it with `dynomite-local start`"
+        nodes.iter().any(|it| it.is_running() || !must_run_here(it)),
+        "the ring in {shown} does not run on this machine: start it with `dynomite-local {}`",
+        if nodes[0].site().is_on_loopback() {
+            "start"
+        } else {
+            "node"
+        }
     );
     Ok(nodes)
 }
@@ -51,7 +59,8 @@ pub(crate) fn status(dir: &Path, wait_seconds: u32) -> Result<()> {
             let report = report::of(&node);
             (node, report)
         };
-        Ok(running(dir)?.into_iter().map(with_report).collect())
+        let nodes = running(dir, |it| it.site().is_on_loopback())?;
+        Ok(nodes.into_iter().map(with_report).collect())
     };
     let all_serve = |nodes: &[(NodeDir, Option<NodeReport>)]| {
         let whole = nodes[0].0.desired().peers.len() < nodes.len();
@@ -74,7 +83,8 @@ pub(crate) fn status(dir: &Path, wait_seconds: u32) -> Result<()> {
     for (node, report) in &nodes {
         let store = report.as_ref().and_then(|it| it.store.as_ref());
         let keys = store.map_or("?".to_owned(), |it| it.keys.to_string());
-        let (address, state) = (node.site().clients(), report::state(node, report.as_ref()));
+        let address = endpoint(&node.desired().node.host, node.site().ports.client);
+        let state = report::state(node, report.as_ref());
         say(&format!(
             "{:<9} {address:<21} {keys:>9}  {state}",
             node.name()
@@ -83,6 +93,9 @@ pub(crate) fn status(dir: &Path, wait_seconds: u32) -> Result<()> {
     for (node, report) in &nodes {
         for (_, text) in report::troubles(node, report.as_ref()) {
             say(&format!("{}: {text}", node.name()));
+        }
+        if let Some(warning) = expiry_warning(node, Timestamp::now()) {
+            say(&warning);
         }
     }
     let risks = nodes
@@ -104,7 +117,7 @@ pub(crate) fn status(dir: &Path, wait_seconds: u32) -> Result<()> {
 
 /// The nodes that `name` selects: all nodes of a rack, or one node.
 fn chosen(dir: &Path, name: &str) -> Result<Vec<NodeDir>> {
-    let mut nodes = running(dir)?;
+    let mut nodes = running(dir, |_| true)?;
     let mut racks: Vec<_> = nodes.iter().map(|it| it.rack().to_owned()).collect();
     racks.dedup();
     nodes.retain(|it| it.rack() == name || it.name() == name);

@@ -7,9 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use crate::{Supervisor, report};
+use crate::credentials::expiry_warning;
+use crate::replication::Synced;
+use crate::{NodeDir, Supervisor, report};
 use anyhow::{Result, bail};
-use dynomite_api::contract::StoreKind;
+use dynomite_protocol::store::Ability;
+use jiff::Timestamp;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
 /// The intervals for polling the nodes: short while any node does not serve, and longer otherwise.
@@ -20,6 +23,8 @@ const CALM_POLL_INTERVAL: Duration = Duration::from_millis(250);
 const QUIET_START_WINDOW: Duration = Duration::from_secs(5);
 /// A problem is printed once it has lasted this long.
 const EXPLANATION_DELAY: Duration = Duration::from_secs(5);
+/// How often the warnings about access and certificates are repeated.
+const WARNING_INTERVAL: Duration = Duration::from_hours(24);
 
 pub(crate) fn run(start: impl FnOnce() -> Result<Supervisor>) -> Result<()> {
     let begun = Instant::now();
@@ -53,7 +58,12 @@ fn watch(
     let mut printed: Vec<_> = supervisor.nodes().map(|_| ("", Trouble::new())).collect();
     let (mut waiting, mut has_served) = (Trouble::new(), false);
     let mut releases = BTreeSet::new();
+    let mut next_warning = begun;
     while !is_signalled() {
+        if Instant::now() >= next_warning {
+            next_warning += WARNING_INTERVAL;
+            supervisor.nodes().for_each(|(node, _)| warn(node));
+        }
         let waits = supervisor.tend()?;
         for store in supervisor.nodes().filter_map(|(_, it)| it?.store.as_ref()) {
             if !store.version.is_empty()
@@ -95,6 +105,21 @@ fn watch(
     Ok(())
 }
 
+fn warn(node: &NodeDir) {
+    // Read the file again, because the user may have closed the ring since its start.
+    let is_open = NodeDir::open(node.path()).is_ok_and(|it| it.desired().access.is_none());
+    if is_open && !node.site().is_on_loopback() {
+        say(&format!(
+            "Warning: {} has no access settings, so anybody who reaches it can read and change its \
+             data: see \"Close an open ring\" in the manual.",
+            node.name()
+        ));
+    }
+    if let Some(warning) = expiry_warning(node, Timestamp::now()) {
+        say(&format!("Warning: {warning}."));
+    }
+}
+
 /// Tracks how long a problem has lasted. Most problems pass within seconds and are not printed.
 struct Trouble {
     words: Vec<String>,
@@ -130,15 +155,28 @@ fn welcome(supervisor: &Supervisor, took: Duration) -> String {
     }
     let others = nodes[1..].iter().map(|it| it.site().clients().to_string());
     let dir = nodes[0].path().parent().unwrap_or(nodes[0].path());
-    let (scheme, files) = match nodes[0].desired().store.kind {
-        StoreKind::Memcached => ("memcached", "Its logs are"),
-        _ => ("redis", "Its data and logs are"),
+    let desired = nodes[0].desired();
+    let protocol = desired.store.kind.client_protocol();
+    let scheme = match desired.access.as_ref().and_then(|it| it.clients.as_ref()) {
+        Some(_) => protocol.tls_scheme,
+        None => protocol.name,
+    };
+    let files = if desired.store.kind.has(Ability::Volume) {
+        "Its data and logs are"
+    } else {
+        "Its logs are"
+    };
+    let synced = if desired.log.is_durable {
+        Synced::Majority
+    } else {
+        Synced::Nowhere
     };
     format!(
         "The ring serves after {:.1} s, at\n\n    {scheme}://{address}\n\n\
-         Its other nodes accept the same requests: {}.\nIts store is {}.\n{files} in {}. Ctrl-C stops it.",
+         Its other nodes accept the same requests: {}.\n{}\nIts store is {}.\n{files} in {}. Ctrl-C stops it.",
         took.as_secs_f64(),
         others.collect::<Vec<_>>().join(", "),
+        synced.promise(),
         supervisor.store().display(),
         dir.display()
     )

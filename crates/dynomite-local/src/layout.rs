@@ -2,21 +2,20 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::net::IpAddr;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use dynomite_api::Token;
-use dynomite_api::contract::{CN_NODE, NodeDesired, StoreKind};
+use dynomite_api::contract::{ConsistencyLevel, NodeDesired, ReadWriteConsistency, StoreKind};
 use dynomite_protocol::store::Ability;
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use serde_json::{Value, json};
 
-use crate::{NodeDir, Ports};
+use crate::access::{Access, AccessOptions};
+use crate::credentials::{self, AUTHORITY, CLIENT, Credentials};
+use crate::private_files::{cannot_write, create_dir};
+use crate::replication::{RACKS_FOR_MAJORITY, Synced};
+use crate::{Durability, NodeDir, Ports, ReplicationOptions};
 
-/// The minimum number of racks. With fewer, a quorum does not survive the loss of a rack.
-const FEWEST_RACKS: usize = 3;
 /// The maximum number of racks, because each rack is named by a letter.
 const MOST_RACKS: usize = 26;
 /// The size of each node's backlog of recent writes. A replica that was down catches up from the
@@ -25,6 +24,9 @@ const BACKLOG_BYTES: u64 = 256 << 20;
 /// The memory limit for memcached, which requires a limit. Other stores get no limit, as when you
 /// start them by hand.
 const CACHE_BYTES: u64 = 256 << 20;
+/// How long a ring with writes at `DC_ONE` waits for a missing replica. Any other ring waits without
+/// a limit, because continuing could lose acknowledged writes.
+const WAIT_SECONDS_AT_DC_ONE: u32 = 300;
 
 /// The plan of a ring that does not exist yet.
 pub struct Layout {
@@ -33,80 +35,111 @@ pub struct Layout {
     tokens: Vec<Token>,
     kind: StoreKind,
     ports: Ports,
+    consistency: ReadWriteConsistency,
+    synced: Synced,
+    /// `None` for a ring on loopback, which needs neither a password nor TLS.
+    access: Option<Access>,
+    /// Further names for the nodes' certificate.
+    tls_names: Vec<String>,
 }
 
 impl Layout {
+    /// Plans a ring without a password and TLS. A ring on a network needs [`Self::with_access`] too.
     pub fn new(
-        hosts: Vec<String>,
+        hosts: &[String],
         nodes_per_rack: u8,
         kind: StoreKind,
         ports: Ports,
+        replication: ReplicationOptions,
     ) -> Result<Self> {
         let (count, nodes) = (u32::from(nodes_per_rack), usize::from(nodes_per_rack));
         let racks = hosts.len().checked_div(nodes).unwrap_or(0);
         ensure!(
-            racks * nodes == hosts.len() && (FEWEST_RACKS..=MOST_RACKS).contains(&racks),
-            "{} hosts do not make {FEWEST_RACKS} to {MOST_RACKS} racks of {nodes}: name a host for \
-             each node, rack after rack",
+            racks * nodes == hosts.len() && (1..=MOST_RACKS).contains(&racks),
+            "{} hosts do not make 1 to {MOST_RACKS} racks of {nodes}: name a host for each node, \
+             rack after rack",
             hosts.len()
         );
+        let hosts = hosts.iter().map(|it| credentials::host(it));
+        let hosts: Vec<_> = hosts.collect::<Result<_>>()?;
         let mut seen = BTreeSet::new();
         for host in &hosts {
-            let is_part = |it: char| it.is_ascii_alphanumeric() || it == '-' || it == '.';
-            let is_name = !host.is_empty() && host.chars().all(is_part);
-            ensure!(
-                is_name || host.parse::<IpAddr>().is_ok(),
-                "{host:?} is not a valid host: give a name or an IP address, without a port"
-            );
             ensure!(
                 seen.insert(host),
                 "{host} is named twice: each node needs a host of its own"
             );
         }
+        let consistency = replication.consistency(racks)?;
         let tokens = (0..count).filter_map(|index| Token::evenly_spread(index, count));
         Ok(Self {
             tokens: tokens.collect(),
             hosts,
             kind,
             ports,
+            consistency,
+            synced: Synced::choose(replication.durability, kind, consistency.write, racks)?,
+            access: None,
+            tls_names: Vec::new(),
         })
     }
 
     /// Three racks on the addresses from 127.0.0.1 on.
-    pub fn on_loopback(nodes_per_rack: u8, kind: StoreKind, ports: Ports) -> Result<Self> {
-        let numbers = 1..=FEWEST_RACKS * usize::from(nodes_per_rack);
-        let hosts = numbers.map(|number| format!("127.0.0.{number}"));
-        Self::new(hosts.collect(), nodes_per_rack, kind, ports)
+    pub fn on_loopback(
+        nodes_per_rack: u8,
+        kind: StoreKind,
+        ports: Ports,
+        durability: Option<Durability>,
+    ) -> Result<Self> {
+        let numbers = 1..=RACKS_FOR_MAJORITY * usize::from(nodes_per_rack);
+        let hosts: Vec<_> = numbers.map(|number| format!("127.0.0.{number}")).collect();
+        let replication = ReplicationOptions {
+            durability,
+            ..ReplicationOptions::default()
+        };
+        Self::new(&hosts, nodes_per_rack, kind, ports, replication)
     }
 
-    /// Creates `dir` with a directory for each node. The files are written to a temporary directory
-    /// first, so that an interruption leaves no half-written ring.
+    pub(crate) fn with_access(self, access: AccessOptions, tls_names: Vec<String>) -> Result<Self> {
+        Ok(Self {
+            access: Some(access.for_kind(self.kind)?),
+            tls_names,
+            ..self
+        })
+    }
+
+    pub(crate) fn synced(&self) -> Synced {
+        self.synced
+    }
+
+    /// Creates `dir` with the credentials, and a directory for each node. The files are written to
+    /// a temporary directory first, so that an interruption leaves no half-written ring.
     pub fn write(&self, dir: &Path) -> Result<Vec<NodeDir>> {
         let dir = &std::path::absolute(dir)?;
-        let shown = dir.display();
         let is_taken = fs::read_dir(dir).is_ok_and(|mut it| it.next().is_some());
         ensure!(
             !is_taken,
-            "{shown} already has files: choose a new or empty directory"
+            "{} already has files: choose a new or empty directory",
+            dir.display()
         );
-        let cannot = || format!("cannot write {shown}: choose a directory that you may write");
-        // Only the owner may read the directories, because they hold a private key, and later all
-        // data.
-        let mut private = fs::DirBuilder::new();
-        private.recursive(true).mode(0o700);
-        private.create(dir).with_context(cannot)?;
-        let partial = tempfile::tempdir_in(dir).with_context(cannot)?;
-        let (documents, certificates) = (self.documents(), self.certificates()?);
+        create_dir(dir)?;
+        let partial = tempfile::tempdir_in(dir).with_context(|| cannot_write(dir))?;
+        let documents = self.documents();
         for desired in &documents {
             let own = partial.path().join(&desired.node.name);
-            private.create(own.join("tls")).with_context(cannot)?;
-            for (file, text) in &certificates {
-                fs::write(own.join("tls").join(file), text).with_context(cannot)?;
-            }
+            create_dir(&own)?;
             NodeDir::create(&own, desired)?;
         }
-        for name in documents.iter().map(|it| &it.node.name) {
-            fs::rename(partial.path().join(name), dir.join(name)).with_context(cannot)?;
+        let credentials = Credentials::of(partial.path(), &self.tls_names)?;
+        match self.access {
+            Some(access) => credentials.close(access)?,
+            None => credentials.renew(true)?,
+        }
+        let names = documents.iter().map(|it| it.node.name.as_str());
+        for name in [AUTHORITY, CLIENT].into_iter().chain(names) {
+            let written = partial.path().join(name);
+            if written.exists() {
+                fs::rename(written, dir.join(name)).with_context(|| cannot_write(dir))?;
+            }
         }
         NodeDir::all_in(dir)
     }
@@ -123,7 +156,8 @@ impl Layout {
         };
         let own = first.desired();
         let size = first.nodes_per_rack().try_into()?;
-        let documents = Self::on_loopback(size, own.store.kind, first.site().ports)?.documents();
+        let layout = Self::on_loopback(size, own.store.kind, first.site().ports, None)?;
+        let documents = layout.documents();
         let is_like = |it: &NodeDesired| it.node.name == own.node.name && it.peers == own.peers;
         ensure!(
             documents.iter().any(is_like) && first.path() != std::path::absolute(dir)?,
@@ -135,9 +169,8 @@ impl Layout {
             if nodes.iter().any(|it| it.name() == new.node.name) {
                 continue;
             }
-            let cannot = || format!("cannot write {}", path.display());
-            fs::create_dir_all(path.join("tls")).with_context(cannot)?;
-            for file in fs::read_dir(first.path().join("tls")).with_context(cannot)? {
+            create_dir(&path.join("tls"))?;
+            for file in fs::read_dir(first.tls()).with_context(|| cannot_write(&path))? {
                 let file = file?;
                 fs::copy(file.path(), path.join("tls").join(file.file_name()))?;
             }
@@ -151,23 +184,6 @@ impl Layout {
             NodeDir::create(&path, &desired)?;
         }
         NodeDir::all_in(dir)
-    }
-
-    /// Creates the one certificate with which all nodes copy each other over mutual TLS. The key of
-    /// its CA is not kept.
-    fn certificates(&self) -> Result<[(&'static str, String); 3]> {
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, "ring");
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let authority = CertifiedIssuer::self_signed(params, KeyPair::generate()?)?;
-        let mut params = CertificateParams::new(self.hosts.clone())?;
-        params.distinguished_name.push(DnType::CommonName, CN_NODE);
-        let key = KeyPair::generate()?;
-        Ok([
-            ("ca.crt", authority.pem()),
-            ("tls.crt", params.signed_by(&key, &authority)?.pem()),
-            ("tls.key", key.serialize_pem()),
-        ])
     }
 
     pub(crate) fn documents(&self) -> Vec<NodeDesired> {
@@ -202,17 +218,24 @@ impl Layout {
             "peers": others.map(|it| describe(it, self.ports.peer)).collect::<Vec<_>>(),
             "donors": replicas.map(|it| describe(it, self.ports.secure)).collect::<Vec<_>>(),
             "serve": true,
-            "consistency": {"read": "DC_ONE", "write": "DC_ONE"},
+            "consistency": self.consistency,
             "engine": {"timeoutMs": 5000, "settings": {"hash_tag": "{}"}},
             "store": {"kind": self.kind, "persistence": "none", "maxMemoryBytes": CACHE_BYTES},
             "health": {"intervalMs": 500, "timeoutMs": 1000, "failureThreshold": 2},
         });
         if self.kind.has(Ability::OneOrder) {
-            document["consistency"] = json!({"read": "DC_QUORUM", "write": "DC_QUORUM"});
-            document["order"] = json!({"kind": "one", "waitSeconds": 300});
-            document["log"] = json!({"backlogBytes": BACKLOG_BYTES});
+            let may_lose = self.consistency.write == ConsistencyLevel::DcOne;
+            let wait_seconds = may_lose.then_some(WAIT_SECONDS_AT_DC_ONE);
+            document["order"] = json!({"kind": "one", "waitSeconds": wait_seconds});
+            let is_durable = self.synced == Synced::Majority;
+            document["log"] = json!({"backlogBytes": BACKLOG_BYTES, "isDurable": is_durable});
             document["store"]["persistence"] = json!("aof");
             document["store"]["maxMemoryBytes"] = json!(0);
+        }
+        if self.synced == Synced::OnlyReplica {
+            for &(name, value) in self.kind.sync_settings() {
+                document["store"]["settings"][name] = json!(value);
+            }
         }
         if self.kind.has(Ability::Databases) {
             document["log"]["firstGroup"] = json!(self.tokens[0]);
@@ -226,8 +249,9 @@ mod tests {
     use super::*;
 
     fn layout(hosts: &str, nodes_per_rack: u8) -> Result<Layout> {
-        let hosts = hosts.split(' ').map(str::to_owned).collect();
-        Layout::new(hosts, nodes_per_rack, StoreKind::Redis, Ports::STANDARD)
+        let hosts: Vec<_> = hosts.split(' ').map(str::to_owned).collect();
+        let (kind, options) = (StoreKind::Redis, ReplicationOptions::default());
+        Layout::new(&hosts, nodes_per_rack, kind, Ports::STANDARD, options)
     }
 
     #[test]
@@ -244,7 +268,7 @@ mod tests {
     #[test]
     fn wrong_hosts_are_refused() {
         for (hosts, nodes_per_rack, expected) in [
-            ("a b", 1, "do not make"),
+            ("a b", 1, "no majority"),
             ("a b c d e f g", 2, "do not make"),
             ("a b c", 0, "do not make"),
             ("a b a", 1, "twice"),

@@ -1,12 +1,14 @@
 //! Runs the processes of one node, as a pod does on Kubernetes.
 
 use std::fs::{self, File};
+use std::net::{Ipv6Addr, TcpListener};
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, Result};
+use dynomite_api::contract::env;
 use dynomite_protocol::order::{LOG_DIR_VARIABLE, LOG_FOLDER};
 use jiff::Timestamp;
 use rustix::process::{Pid, Signal};
@@ -181,9 +183,14 @@ fn command(process: NodeProcess, dir: &NodeDir, run_dir: &Path, programs: &Progr
             command.arg(&programs.engine).arg("-c");
             command
                 .arg(run_dir.join("conf/dynomite.yml"))
-                .env("DYNOMITE_FLORIDA_IP", site.reachable().to_string())
-                .env("DYNOMITE_FLORIDA_PORT", site.ports.plain.to_string())
+                .env("DYNOMITE_FLORIDA_IP", site.seeds().ip().to_string())
+                .env("DYNOMITE_FLORIDA_PORT", site.seeds().port().to_string())
                 .env(LOG_DIR_VARIABLE, Path::new("data").join(LOG_FOLDER));
+            // Other machines may resolve the node's name to an IPv6 address. The engine accepts
+            // both families only if it is told that its machine has IPv6.
+            if site.listen.is_unspecified() && TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
+                command.env(env::POD_IPS, Ipv6Addr::LOCALHOST.to_string());
+            }
         }
     }
     command

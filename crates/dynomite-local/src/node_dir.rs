@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! desired.yaml      what the sidecar follows; people may edit it
-//! tls/              the certificates for copies between nodes
+//! tls/              the node's certificate and the ring's CA
 //! data/             what a pod has on its volume
 //! store, run        links to the store's program, and to the directory of the sockets
 //! module-*          links to the store's modules
@@ -22,7 +22,9 @@ use dynomite_api::contract::{Distrust, Grant, NodeDesired};
 use dynomite_protocol::hidden::without_value;
 use dynomite_protocol::store::{Ability, Module};
 use dynomite_protocol::token::Token;
+use dynomite_tls::authority::{KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
 
+use crate::private_files::replace;
 use crate::{Ports, Site};
 
 pub(crate) const DESIRED: &str = "desired.yaml";
@@ -128,6 +130,10 @@ impl NodeDir {
         &self.path
     }
 
+    pub(crate) fn tls(&self) -> PathBuf {
+        self.path.join("tls")
+    }
+
     pub fn desired(&self) -> &NodeDesired {
         &self.desired
     }
@@ -143,6 +149,10 @@ impl NodeDir {
     pub fn nodes_per_rack(&self) -> usize {
         let peers = self.desired.peers.iter();
         peers.filter(|it| it.rack == self.rack()).count() + 1
+    }
+
+    pub(crate) fn racks(&self) -> usize {
+        self.desired.donors.len() + 1
     }
 
     pub fn site(&self) -> Site {
@@ -195,7 +205,7 @@ impl NodeDir {
     pub(crate) fn sync(&self) -> Result<()> {
         let sync = || -> io::Result<()> {
             fs::create_dir_all(self.path.join("data"))?;
-            let tls = self.path.join("tls");
+            let tls = self.tls();
             let files = fs::read_dir(&tls)?.flatten().map(|it| it.path());
             for file in files.chain([self.path.join(DESIRED)]) {
                 File::open(file)?.sync_all()?;
@@ -271,12 +281,12 @@ impl NodeDir {
         lock.is_ok_and(|it| matches!(it.try_lock_shared(), Err(TryLockError::WouldBlock)))
     }
 
-    /// Fails if a certificate file is missing. Without it the node could serve, but no replica
-    /// could copy its data.
+    /// Fails if a certificate file is missing. Without it no replica could copy the node's data,
+    /// and a ring that requires TLS could not serve.
     pub(crate) fn check_certificates(&self) -> Result<()> {
-        let tls = self.path.join("tls");
+        let tls = self.tls();
         ensure!(
-            ["ca.crt", "tls.crt", "tls.key"]
+            [KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE]
                 .iter()
                 .all(|it| tls.join(it).is_file()),
             "files are missing in {}: copy that directory from another node of the ring",
@@ -339,18 +349,6 @@ fn mark(file: &Path, exists: bool) -> Result<()> {
     changed.with_context(|| format!("cannot write {}", file.display()))
 }
 
-/// Replaces the file atomically, so that the sidecar never reads a partial file and a crash never
-/// leaves one.
-fn replace(file: &Path, text: &str) -> Result<()> {
-    let next = file.with_extension(format!("{}.next", std::process::id()));
-    let write = || -> io::Result<()> {
-        fs::write(&next, text)?;
-        File::open(&next)?.sync_all()?;
-        fs::rename(&next, file)
-    };
-    write().with_context(|| format!("cannot write {}", file.display()))
-}
-
 #[cfg(test)]
 mod tests {
     use dynomite_api::contract::StoreKind;
@@ -361,7 +359,7 @@ mod tests {
     #[test]
     fn a_grant_comes_and_goes_without_touching_other_text() {
         let dir = tempfile::tempdir().unwrap();
-        let layout = Layout::on_loopback(1, StoreKind::Redis, Ports::STANDARD).unwrap();
+        let layout = Layout::on_loopback(1, StoreKind::Redis, Ports::STANDARD, None).unwrap();
         let node = &layout.write(dir.path()).unwrap()[0];
         let file = node.path().join(DESIRED);
         let own = format!("# My note.\n{}", fs::read_to_string(&file).unwrap());

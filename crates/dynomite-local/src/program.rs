@@ -1,16 +1,24 @@
 //! The command line of `dynomite-local`. `foreground` runs nodes until Ctrl-C, and `control` has
 //! the commands for nodes that are already running.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Result, ensure};
-use clap::{Args, Parser, Subcommand, ValueEnum, value_parser};
+use clap::{Args, Parser, Subcommand, value_parser};
 use dynomite_api::contract::StoreKind;
 use dynomite_protocol::store::{Module, ModuleFile};
+use rustix::fs::Mode;
 
+use crate::access::AccessOptions;
+use crate::credentials::{self, AUTHORITY, CLIENT, Credentials};
+use crate::foreground::say;
 use crate::programs::check_size_for_search;
-use crate::{Layout, NodeDir, Output, Ports, Programs, Supervisor, control, foreground, kind_of};
+use crate::replication::Synced;
+use crate::{
+    Durability, Layout, NodeDir, Output, Ports, Programs, ReplicationOptions, Supervisor, control,
+    foreground, kind_of,
+};
 
 /// The largest rack of a local ring. Each node is six processes, so a larger ring only slows a
 /// laptop down.
@@ -51,23 +59,26 @@ enum Command {
     On(Rack),
     /// Kills the stores of a rack or a node. Their nodes recover automatically.
     KillStore(Rack),
-    /// For several machines: writes a directory for each node.
-    Write {
+    /// For several machines: writes a directory for each node, and the credentials for clients.
+    Write(Write),
+    /// Replaces the certificates in a ring's directory.
+    Renew {
         #[command(flatten)]
         ring: Ring,
-        /// The name or the address of each node's machine, rack after rack.
-        #[arg(required = true, value_name = "HOST")]
-        hosts: Vec<String>,
-        /// How many nodes share the keys of a rack.
-        #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(1..))]
-        nodes_per_rack: u8,
-        /// The kind of store.
-        #[arg(long, default_value = "redis", value_parser = StoreKind::ALL.map(StoreKind::name))]
-        kind: String,
-        /// Whether a majority must have a write in memory or on disk before the ring acknowledges
-        /// it.
-        #[arg(long, default_value = "memory", ignore_case = true)]
-        durability: Durability,
+        /// Replaces the CA too. The nodes also trust the earlier CA until the next renewal.
+        #[arg(long)]
+        new_ca: bool,
+        #[command(flatten)]
+        names: TlsNames,
+    },
+    /// Gives an open ring a password and TLS, as `write` does for a new ring.
+    Close {
+        #[command(flatten)]
+        ring: Ring,
+        #[command(flatten)]
+        access: AccessOptions,
+        #[command(flatten)]
+        names: TlsNames,
     },
     /// For several machines: runs the node of this machine, until Ctrl-C or SIGTERM.
     Node {
@@ -96,6 +107,35 @@ struct Ring {
     /// The ring's directory, which has all its data.
     #[arg(long, env = "DYNOMITE_LOCAL_DIR", default_value = "dynomite-data")]
     dir: PathBuf,
+}
+
+#[derive(Args)]
+struct Write {
+    #[command(flatten)]
+    ring: Ring,
+    /// The name or the address of each node's machine, rack after rack.
+    #[arg(required = true, value_name = "HOST")]
+    hosts: Vec<String>,
+    /// How many nodes share the keys of a rack.
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(1..))]
+    nodes_per_rack: u8,
+    /// The kind of store.
+    #[arg(long, default_value = "redis", value_parser = StoreKind::ALL.map(StoreKind::name))]
+    kind: String,
+    #[command(flatten)]
+    replication: ReplicationOptions,
+    #[command(flatten)]
+    access: AccessOptions,
+    #[command(flatten)]
+    names: TlsNames,
+}
+
+#[derive(Args)]
+struct TlsNames {
+    /// Adds a host name or an address to the nodes' certificate, such as that of a load balancer.
+    /// The option can be repeated.
+    #[arg(long, value_name = "HOST", value_parser = credentials::host)]
+    tls_name: Vec<String>,
 }
 
 #[derive(Args)]
@@ -133,32 +173,15 @@ struct Start {
     #[arg(long, value_parser = value_parser!(u8).range(1..=MOST_NODES_PER_RACK))]
     nodes_per_rack: Option<u8>,
     /// Whether a majority must have a write in memory or on disk before the ring acknowledges it.
-    /// The default is the setting of the ring's previous start, or memory.
+    /// The default is the setting of the ring's previous start. A new ring gets disk, unless its
+    /// store is memcached.
     #[arg(long, ignore_case = true)]
     durability: Option<Durability>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Durability {
-    /// A power cut of all racks loses the last second of writes.
-    Memory,
-    /// A power cut loses no acknowledged write.
-    Disk,
-}
-
-impl Durability {
-    /// Whether writes must be on disk. Fails if they must, but this kind of store cannot sync to
-    /// disk.
-    fn is_disk_for(self, kind: StoreKind) -> Result<bool> {
-        ensure!(
-            self == Self::Memory || !kind.sync_settings().is_empty(),
-            "{kind} keeps no files: leave out --durability disk, or choose another store"
-        );
-        Ok(self == Self::Disk)
-    }
-}
-
 pub fn main() -> ExitCode {
+    // The nodes inherit this mask, so only the owner can read their data and their keys.
+    rustix::process::umask(Mode::RWXG | Mode::RWXO);
     match run(Arguments::parse().command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -176,27 +199,17 @@ fn run(command: Command) -> Result<()> {
         Command::Off(Rack { rack, ring }) => control::off(&ring.dir, &rack),
         Command::On(Rack { rack, ring }) => control::on(&ring.dir, &rack),
         Command::KillStore(Rack { rack, ring }) => control::kill_store(&ring.dir, &rack),
-        Command::Write {
+        Command::Write(arguments) => write(arguments),
+        Command::Renew {
             ring,
-            hosts,
-            nodes_per_rack,
-            kind,
-            durability,
-        } => {
-            let kind = kind_of(kind.as_ref());
-            let layout = Layout::new(hosts, nodes_per_rack, kind, Ports::STANDARD)?;
-            let is_durable = durability.is_disk_for(kind)?;
-            for mut node in layout.write(&ring.dir)? {
-                node.set_durable(is_durable)?;
-                let dir = ring.dir.join(node.name());
-                foreground::say(&format!(
-                    "{} is for {}",
-                    dir.display(),
-                    node.desired().node.host
-                ));
-            }
-            Ok(())
-        }
+            new_ca,
+            names,
+        } => renew(&ring.dir, new_ca, &names.tls_name),
+        Command::Close {
+            ring,
+            access,
+            names,
+        } => close(&ring.dir, access, &names.tls_name),
         Command::Node {
             dir,
             store,
@@ -210,35 +223,95 @@ fn run(command: Command) -> Result<()> {
     }
 }
 
+fn write(arguments: Write) -> Result<()> {
+    let (dir, kind) = (&arguments.ring.dir, kind_of(arguments.kind.as_ref()));
+    let layout = Layout::new(
+        &arguments.hosts,
+        arguments.nodes_per_rack,
+        kind,
+        Ports::STANDARD,
+        arguments.replication,
+    )?;
+    let layout = layout.with_access(arguments.access, arguments.names.tls_name)?;
+    for node in layout.write(dir)? {
+        let own = dir.join(node.name());
+        let host = &node.desired().node.host;
+        say(&format!("{} is for {host}", own.display()));
+    }
+    say_who_needs_credentials(dir);
+    say(layout.synced().promise());
+    Ok(())
+}
+
+fn renew(dir: &Path, is_ca_new: bool, names: &[String]) -> Result<()> {
+    Credentials::of(dir, names)?.renew(is_ca_new)?;
+    say_who_needs_credentials(dir);
+    say(if is_ca_new {
+        "Give applications the new files first. Then copy the directory tls of each node to its \
+         machine, all within three minutes."
+    } else {
+        "Copy the directory tls of each node to its machine."
+    });
+    Ok(())
+}
+
+fn close(dir: &Path, access: AccessOptions, names: &[String]) -> Result<()> {
+    let credentials = Credentials::of(dir, names)?;
+    let access = access.for_kind(credentials.kind())?;
+    credentials.close(access)?;
+    say_who_needs_credentials(dir);
+    say("Copy tls and desired.yaml of each node to its machine, all within three minutes.");
+    Ok(())
+}
+
+fn say_who_needs_credentials(dir: &Path) {
+    let (client, authority) = (dir.join(CLIENT), dir.join(AUTHORITY));
+    if client.exists() {
+        say(&format!("{} is for applications", client.display()));
+    }
+    let authority = authority.display();
+    say(&format!(
+        "{authority} renews the certificates: keep it private"
+    ));
+}
+
 /// Starts the ring in the directory. Creates the ring first if it does not exist.
 fn start(arguments: &Start) -> Result<Supervisor> {
     let (dir, store) = (&arguments.ring.dir, arguments.store.as_deref());
     let ports = arguments.port.map(Ports::beginning_at);
     let mut nodes = NodeDir::all_in(dir)?;
+    ensure!(
+        nodes.iter().all(|it| it.site().is_on_loopback()),
+        "the ring in {} is for other addresses than loopback: run each node on its machine with \
+         `dynomite-local node`",
+        dir.display()
+    );
     let programs = Programs::find(store, &arguments.modules.module, nodes.first())?;
     let kind = kind_of(&programs.store);
-    let is_durable = arguments
-        .durability
-        .map(|it| it.is_disk_for(kind))
-        .transpose()?;
     if nodes.is_empty() {
+        let size = arguments.nodes_per_rack.unwrap_or(1);
         if programs.modules.contains_key(&Module::Search) {
-            check_size_for_search(arguments.nodes_per_rack.unwrap_or(1).into())?;
+            check_size_for_search(size.into())?;
         }
         let ports = ports.unwrap_or(Ports::beginning_at(Ports::STANDARD.client));
-        let layout = Layout::on_loopback(arguments.nodes_per_rack.unwrap_or(1), kind, ports)?;
-        nodes = layout.write(dir)?;
+        nodes = Layout::on_loopback(size, kind, ports, arguments.durability)?.write(dir)?;
     }
     check_size(&nodes, arguments)?;
     let mut nodes = Layout::complete(dir, nodes)?;
     NodeDir::add_databases(&mut nodes)?;
     if let Some(ports) = ports {
+        ensure!(
+            nodes[0].racks() > 1,
+            "a ring of one rack always has the standard ports: leave out --port"
+        );
         nodes.iter_mut().try_for_each(|it| it.use_ports(ports))?;
     }
-    if let Some(is_durable) = is_durable {
-        nodes
-            .iter_mut()
-            .try_for_each(|it| it.set_durable(is_durable))?;
+    if arguments.durability.is_some() {
+        for node in &mut nodes {
+            let write = node.desired().consistency.write;
+            let synced = Synced::choose(arguments.durability, kind, write, node.racks())?;
+            node.set_durable(synced == Synced::Majority)?;
+        }
     }
     Supervisor::start(nodes, programs, Output::Files)
 }

@@ -14,17 +14,20 @@ const LARGEST: u64 = 1 << 20;
 
 /// The message that explains why a ready node fails quorum requests.
 pub const NO_MAJORITY: &str = "quorum requests fail until the missing replicas are back, so start them. A replica \
-    that has restarted meanwhile counts for a majority only after order.waitSeconds, which a durable \
-    ring ignores. If the missing replica will never return, set order.waitSeconds to 0 and remove log.isDurable in \
+    that has restarted meanwhile waits for them too, because they may have newer writes. If the missing \
+    replica will never return, set order.waitSeconds to 0 and remove log.isDurable in \
     every desired.yaml until the ring serves; the writes that only it has are then lost";
 /// Appended to a sidecar's advice, which is written for Kubernetes.
 const IN_OTHER_WORDS: &str = " (Without Kubernetes, the spec is desired.yaml, the store's image is \
     --store, and the volume is the node's directory `data`.)";
 
-/// The report of a node on this machine; `None` if it does not answer.
+/// The report of a node; `None` if it does not answer.
 pub fn of(node: &NodeDir) -> Option<NodeReport> {
     let site = node.site();
-    fetch(node.name(), &site.reachable().to_string(), site.ports.plain)
+    let at = |host: &str| fetch(node.name(), host, site.ports.plain);
+    // A node with a host name is asked on this machine first, so that it needs no DNS to start.
+    let by_name = || (site.listen.is_unspecified()).then(|| at(&node.desired().node.host))?;
+    at(&site.reachable().to_string()).or_else(by_name)
 }
 
 /// Fetches the report of the node `name`. Returns `None` if nothing answers at that address, or if

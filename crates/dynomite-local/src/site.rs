@@ -106,6 +106,21 @@ impl Site {
         }
     }
 
+    /// Whether only this machine can reach the node.
+    pub(crate) fn is_on_loopback(&self) -> bool {
+        self.listen.is_loopback()
+    }
+
+    /// Where the engine asks the sidecar for the seeds, which the sidecar gives only over loopback.
+    pub(crate) fn seeds(&self) -> SocketAddr {
+        let host = if self.is_on_loopback() {
+            self.listen
+        } else {
+            self.local
+        };
+        SocketAddr::new(host, self.ports.plain)
+    }
+
     /// Fails if the node could not listen on its ports. Without this check, its processes would
     /// restart in a loop.
     pub(crate) fn check_free(&self) -> Result<()> {
@@ -117,7 +132,8 @@ impl Site {
         } = self.ports;
         let open = [client, peer, plain, secure].map(|port| (self.listen, port));
         let own = [PORT_ENGINE_ADMIN, PORT_REPLICATION, PORT_STORE_FEED];
-        for (host, port) in open.into_iter().chain(own.map(|port| (self.local, port))) {
+        let all = open.into_iter().chain(own.map(|port| (self.local, port)));
+        for (host, port) in all.chain([(self.seeds().ip(), plain)]) {
             let address = SocketAddr::new(host, port);
             let Err(error) = TcpListener::bind(address) else {
                 continue;
@@ -145,11 +161,12 @@ mod tests {
     use dynomite_api::contract::StoreKind;
 
     use super::*;
-    use crate::Layout;
+    use crate::{Layout, ReplicationOptions};
 
     fn site(host: &str, ports: Ports) -> Site {
-        let hosts = [host, "b", "c"].map(str::to_owned).into();
-        let layout = Layout::new(hosts, 1, StoreKind::Redis, ports).unwrap();
+        let hosts = [host, "b", "c"].map(str::to_owned);
+        let options = ReplicationOptions::default();
+        let layout = Layout::new(&hosts, 1, StoreKind::Redis, ports, options).unwrap();
         Site::of(&layout.documents()[0])
     }
 

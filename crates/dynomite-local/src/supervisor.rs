@@ -41,7 +41,7 @@ impl Supervisor {
             let locks = dir.lock()?;
             dir.check_certificates()?;
             dir.site().check_free()?;
-            if dir.desired().log.is_durable {
+            if dir.desired().log.is_durable || dir.racks() == 1 {
                 dir.sync()?;
             }
             for request in [Request::Off, Request::KillStore] {

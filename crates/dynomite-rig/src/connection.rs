@@ -61,12 +61,18 @@ impl Connection {
     }
 
     pub(crate) fn with_tls(
-        mut self,
+        self,
         version: &'static SupportedProtocolVersion,
         trusted: &Authority,
         own: Option<&Identity>,
     ) -> Self {
-        self.0.get_mut().tls = Some(Box::new(trusted.client(version, own)));
+        self.with_session(trusted.client(version, own))
+    }
+
+    /// Speaks TLS with a session that the test has configured itself.
+    #[must_use]
+    pub fn with_session(mut self, session: ClientConnection) -> Self {
+        self.0.get_mut().tls = Some(Box::new(session));
         self
     }
 

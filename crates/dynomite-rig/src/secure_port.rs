@@ -12,8 +12,8 @@ use serde_json::Value;
 
 use crate::{Authority, Connection, Identity};
 
-/// The CA for the certificates of the sidecars and the operator. Tests need their own CA, because
-/// `dynomite-local` discards its CA's key, and so cannot issue a certificate for the operator.
+/// The CA for the certificates of the sidecars and the operator. All rings of a test share it, so
+/// that one certificate of the operator reaches every sidecar.
 static AUTHORITY: LazyLock<Authority> = LazyLock::new(|| Authority::new("ring"));
 static OPERATOR: LazyLock<Identity> = LazyLock::new(|| AUTHORITY.issue(CN_OPERATOR));
 

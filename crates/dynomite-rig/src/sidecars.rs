@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 
 use dynomite_api::contract::{Account, DesiredWriteOrder, NodeDesired, NodeReport, OrderRole};
 use dynomite_local::{
-    Layout, NodeDir, NodeProcess, Output, Ports, Programs, Request, Supervisor, kind_of, report,
+    Durability, Layout, NodeDir, NodeProcess, Output, Ports, Programs, ReplicationOptions, Request,
+    Supervisor, kind_of, report,
 };
 use dynomite_protocol::order::{OrderFacts, OrderPosition};
 use rustix::process::{Pid, Signal, kill_process};
@@ -61,7 +62,13 @@ impl SidecarRing {
         let (dir, turn) = (Dir::fresh(), Turn::take());
         let hosts = (0..3 * nodes_per_rack).map(|_| Addresses::unused().clients.ip().to_string());
         let kind = kind_of(&programs.store);
-        let layout = Layout::new(hosts.collect(), nodes_per_rack, kind, Ports::STANDARD);
+        // Only the tests of durability pay for an fsync with each write.
+        let replication = ReplicationOptions {
+            durability: Some(Durability::Memory),
+            ..ReplicationOptions::default()
+        };
+        let hosts: Vec<_> = hosts.collect();
+        let layout = Layout::new(&hosts, nodes_per_rack, kind, Ports::STANDARD, replication);
         let mut nodes = layout.unwrap().write(&dir).unwrap();
         let mut volumes = Vec::new();
         for node in &mut nodes {

@@ -144,7 +144,10 @@ const TABLE: &[Allowed] = &[
         "dynomite-server",
         &["dynomite-engine", "dynomite-protocol", "dynomite-tls"],
     ),
-    with_io("dynomite-local", &["dynomite-api", "dynomite-protocol"]),
+    with_io(
+        "dynomite-local",
+        &["dynomite-api", "dynomite-protocol", "dynomite-tls"],
+    ),
     with_io(
         "dynomite-programs",
         &["dynomite-local", "dynomite-server", "dynomite-sidecar-bin"],
