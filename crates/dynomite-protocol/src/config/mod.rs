@@ -124,7 +124,8 @@ impl Config {
             pool_name: pool_name.to_owned(),
             listen: Endpoint::default(),
             dyn_listen: Endpoint::default(),
-            stats_listen: Endpoint::Tcp("0.0.0.0".to_owned(), 22222),
+            // Netflix's default is all addresses, but one request to this port stops all writes.
+            stats_listen: Endpoint::Tcp("127.0.0.1".to_owned(), 22222),
             server: Endpoint::default(),
             store_kind: StoreKind::default(),
             token: Token(0),

@@ -75,7 +75,7 @@ fn a_rendered_file_is_understood() {
 }
 
 #[test]
-fn missing_directives_have_the_defaults_of_the_original() {
+fn missing_directives_have_the_defaults_of_the_original_but_the_admin_port_is_on_loopback() {
     let config: Config =
         "p:\n  listen: h:1\n  dyn_listen: h:2\n  servers:\n  - h:3:1 name\n  tokens: 5\n"
             .parse()
@@ -85,7 +85,7 @@ fn missing_directives_have_the_defaults_of_the_original() {
         ("localdc", "localrack")
     );
     assert_eq!(config.timeout, Duration::from_secs(5));
-    assert_eq!(config.stats_listen.to_string(), "0.0.0.0:22222");
+    assert_eq!(config.stats_listen.to_string(), "127.0.0.1:22222");
     assert_eq!(config.server.to_string(), "h:3");
     assert_eq!(config.start_state, StartState::Normal);
     assert!(config.deterministic_writes);
