@@ -134,7 +134,9 @@ fn a_ring_keeps_its_data_through_ctrl_c_a_kill_and_another_port() {
         return;
     };
     let port = free_ports();
-    laptop.start(&format!("--port {port} --nodes-per-rack 2"));
+    laptop.start(&format!(
+        "--port {port} --nodes-per-rack 2 --durability memory"
+    ));
     assert!(
         laptop
             .printed()
@@ -220,7 +222,7 @@ fn after_a_power_cut_the_rack_that_was_off_first_does_not_win() {
     let Some(mut laptop) = Laptop::with(stores::first()) else {
         return;
     };
-    laptop.start(&any_port());
+    laptop.start(&format!("{} --durability memory", any_port()));
     laptop.client(0).expect("SET count 1", "+OK");
     laptop.run("may-stop dynomite-data/dc1-a-0 --wait 100");
     laptop.run("off dc1-a");
