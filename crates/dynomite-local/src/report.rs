@@ -55,7 +55,14 @@ pub(crate) fn order(report: &NodeReport) -> Option<&OrderFacts> {
 
 /// Whether the node accepts quorum requests, and counts towards their majority.
 pub fn serves(report: &NodeReport) -> bool {
-    report.ready && order(report).is_none_or(|it| it.majority && it.admitted)
+    is_ready(report) && order(report).is_none_or(|it| it.majority && it.admitted)
+}
+
+/// Whether the sidecar is ready, and the engine has learnt that the ring has leaders. The engine
+/// learns that with its seeds, and refuses all keys until then.
+fn is_ready(report: &NodeReport) -> bool {
+    let desired = report.desired.as_ref().and_then(|it| it.order);
+    report.ready && (order(report).is_some() || desired.is_none_or(|it| it.is_classical()))
 }
 
 pub(crate) fn is_proven(report: &NodeReport) -> bool {
@@ -81,7 +88,7 @@ pub fn state(node: &NodeDir, report: Option<&NodeReport>) -> &'static str {
     };
     match order(report) {
         _ if report.warm_up.as_ref().is_some_and(|it| it.bytes_done > 0) => "Copying a replica",
-        _ if !report.ready => "Not ready",
+        _ if !is_ready(report) => "Not ready",
         Some(order) if order.role == OrderRole::Classical => "Serving, still without leaders",
         Some(order) if !order.majority => "Serving, without a majority",
         Some(order) if order.role == OrderRole::Leader => "Serving, leader",
