@@ -30,6 +30,15 @@ spec:
     - jsonPath: .status.phase
       name: Phase
       type: string
+    - jsonPath: .status.effective.write
+      name: Write
+      type: string
+    - jsonPath: .status.effective.durability
+      name: Durability
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='Closed')].status
+      name: Closed
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
@@ -37,12 +46,12 @@ spec:
       name: Datacenter
       priority: 1
       type: string
-    - jsonPath: .spec.consistency.read
+    - jsonPath: .status.effective.read
       name: Read
       priority: 1
       type: string
-    - jsonPath: .spec.consistency.write
-      name: Write
+    - jsonPath: .status.effective.why
+      name: Why
       priority: 1
       type: string
     name: v1alpha1
@@ -57,7 +66,9 @@ spec:
               replicas of each other.
             properties:
               access:
-                description: 'Passwords and users. Absent: clients need no password. A change restarts nothing.'
+                description: |-
+                  Passwords and users. Absent: a new ring gets a generated password, and a ring that has served
+                  keeps what it has. A change restarts nothing.
                 properties:
                   descriptionTokenSecret:
                     description: |-
@@ -89,6 +100,9 @@ spec:
                     maximum: 2592000.0
                     minimum: 0.0
                     type: integer
+                  passwordRequired:
+                    description: '`false` lets clients in without a password. Absent from `access`: true.'
+                    type: boolean
                   passwordSecret:
                     description: |-
                       The Secret with the default user's password in the entry `password`. Absent: the operator
@@ -135,6 +149,11 @@ spec:
                     maxItems: 16
                     type: array
                 type: object
+                x-kubernetes-validations:
+                - message: 'access.passwordRequired false gives everybody all permissions: remove it, or remove passwordSecret and users'
+                  rule: '!has(self.passwordRequired) || self.passwordRequired || !has(self.passwordSecret) && (!has(self.users) || size(self.users) == 0)'
+                - message: 'access without passwordRequired asks for a password, and would lock this ring''s clients out: set passwordRequired to true or false, or remove all of access'
+                  rule: has(self.passwordRequired) || !has(oldSelf.passwordRequired) || oldSelf.passwordRequired
               backup:
                 description: 'Backups. Absent: there are none.'
                 properties:
@@ -786,15 +805,15 @@ spec:
                     type: boolean
                 type: object
               consistency:
-                default:
-                  read: DC_ONE
-                  write: DC_ONE
+                default: {}
                 description: |-
                   How many replicas must agree before a client is answered. It can be changed while the ring
                   serves.
                 properties:
                   durability:
-                    description: Where a write is when its client gets the answer.
+                    description: |-
+                      Disk: a write is answered when a majority has it on disk, so it survives a power cut of all
+                      zones. Memory: stores fsync later. Absent: Disk, unless another setting conflicts with it.
                     enum:
                     - Memory
                     - Disk
@@ -806,21 +825,19 @@ spec:
                     - Classical
                     type: string
                   read:
-                    default: DC_ONE
                     description: |-
                       For reads: `DC_ONE` asks the replica in the client's rack, `DC_QUORUM` a majority of the
                       racks. `DC_SAFE_QUORUM` is like `DC_QUORUM`, but in a ring without leaders the answers must
-                      also be equal.
+                      also be equal. Absent: `DC_QUORUM`.
                     enum:
                     - DC_ONE
                     - DC_QUORUM
                     - DC_SAFE_QUORUM
                     type: string
                   write:
-                    default: DC_ONE
                     description: |-
                       For writes. All replicas are written at every level; the level is how
-                      many must have confirmed before the client is answered.
+                      many must have confirmed before the client is answered. Absent: `DC_QUORUM`.
                     enum:
                     - DC_ONE
                     - DC_QUORUM
@@ -2627,7 +2644,7 @@ spec:
                     zone:
                       description: |-
                         The zone its nodes run in, a value of the label
-                        `topology.kubernetes.io/zone`. Absent: anywhere.
+                        `topology.kubernetes.io/zone`. Absent: the scheduler prefers a zone without a replica.
                       maxLength: 63
                       minLength: 1
                       type: string
@@ -2653,23 +2670,22 @@ spec:
                   rule: self.size() >= 1 && self.all(r, self.exists_one(o, o.name == r.name))
               recovery:
                 default:
-                  afterwards: Serve
                   waitSeconds: 300
                 description: What to do when no node of a token can prove that its data is complete.
                 properties:
                   afterwards:
-                    default: Serve
                     description: |-
                       The action after the wait. Serve: the freshest of the nodes that reported serves. Ask: the
-                      token waits until a missing node is back, or you decide. A ring with
-                      `consistency.durability: Disk` always asks.
+                      token waits until a missing node is back, or you decide. A ring with durability Disk
+                      always asks. Absent: Ask, but Serve with `write: DC_ONE`, without persistence, and for
+                      memcached.
                     enum:
                     - Serve
                     - Ask
                     type: string
                   waitSeconds:
                     default: 300
-                    description: How long the token waits for the missing nodes, seconds.
+                    description: How long the token waits for the missing nodes before `afterwards` applies, seconds.
                     format: int64
                     maximum: 604800.0
                     minimum: 0.0
@@ -2760,6 +2776,11 @@ spec:
                 items:
                   description: Another datacenter that holds the same data.
                   properties:
+                    acceptMissedWrites:
+                      description: |-
+                        `true` accepts that the datacenter misses writes for good whenever it restarts or is
+                        unreachable. A new entry needs this, unless the ring has a home.
+                      type: boolean
                     describe:
                       description: |-
                         The URL that lists the datacenter's nodes, such as
@@ -3252,8 +3273,8 @@ spec:
                   rule: has(self.persistence) && self.persistence == 'rdb' || !['save', 'SAVE'].exists(key, dyn(self).?settings[?key].hasValue())
               tls:
                 description: |-
-                  TLS. Absent: clients do not use TLS, and it is optional for peers. A change restarts
-                  nothing.
+                  TLS. Absent: a new ring requires it, and a ring that has served keeps what it has for
+                  clients. A change restarts nothing.
                 properties:
                   certificateSecret:
                     description: |-
@@ -3266,7 +3287,7 @@ spec:
                     - message: 'give the name of an object in the cluster''s namespace, without the namespace, such as ring-keys: lower-case letters, digits, ''-'' and ''.'''
                       rule: self.matches(r'^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
                   clientCertificates:
-                    description: 'Client certificates (mutual TLS). Absent: not requested.'
+                    description: 'Client certificates (mutual TLS). Absent: not requested, unless the ring requires them already.'
                     properties:
                       caSecret:
                         description: The Secret with the CAs of the clients' certificates in the entry `ca.crt`.
@@ -3277,15 +3298,17 @@ spec:
                         - message: 'give the name of an object in the cluster''s namespace, without the namespace, such as ring-keys: lower-case letters, digits, ''-'' and ''.'''
                           rule: self.matches(r'^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
                       required:
-                        default: false
-                        description: Whether clients without a certificate are refused.
+                        description: |-
+                          Whether clients without a certificate are refused. Absent: true, unless the ring has a
+                          password or already serves such clients.
                         type: boolean
                     required:
                     - caSecret
                     type: object
                   clients:
-                    default: required
-                    description: TLS at port 8102. `optional` serves clients with and without it.
+                    description: |-
+                      TLS at port 8102. `optional` serves clients with and without it. Absent: `required` in a new
+                      ring, and a ring that has served keeps what it has.
                     enum:
                     - disabled
                     - optional
@@ -3379,10 +3402,9 @@ spec:
                     maxItems: 8
                     type: array
                   peers:
-                    default: required
                     description: |-
                       TLS at port 8101. Engines always use TLS with peers that support it; `required` refuses
-                      other peers.
+                      other peers. Absent: `required`, once all links use TLS.
                     enum:
                     - optional
                     - required
@@ -3394,9 +3416,9 @@ spec:
                 - message: 'tls.hostNames are added to a certificate that is issued for the ring: with tls.certificateSecret, put them into that certificate'
                   rule: '!has(self.certificateSecret) || !has(self.hostNames) || size(self.hostNames) == 0'
                 - message: 'tls.clientCertificates needs TLS: set tls.clients to required or optional'
-                  rule: self.clients != 'disabled' || !has(self.clientCertificates)
+                  rule: '!has(self.clients) || self.clients != ''disabled'' || !has(self.clientCertificates)'
                 - message: 'tls.clientCertificates.required would not stop a client without TLS: set tls.clients to required'
-                  rule: '!has(self.clientCertificates) || !self.clientCertificates.required || self.clients == ''required'''
+                  rule: '!has(self.clientCertificates) || !has(self.clientCertificates.required) || !self.clientCertificates.required || !has(self.clients) || self.clients == ''required'''
               warmUp:
                 default:
                   maxParallel: 4
@@ -3427,10 +3449,8 @@ spec:
               rule: has(self.home) || self.remoteDatacenters.all(d, has(d.seeds) || has(d.describe))
             - message: 'a ring with a home or a gateway cannot have a rack called ''gateway'': ''<cluster>-gateway'' is the Service for other datacenters; replace that rack first'
               rule: '!has(self.home) && !has(self.gateway) || self.racks.all(r, r.name != ''gateway'')'
-            - message: 'consistency.read: a quorum needs at least three racks, because with fewer one lost node fails every request of its token: add racks or use DC_ONE'
-              rule: self.consistency.read == 'DC_ONE' || size(self.racks) >= 3
-            - message: 'consistency.write: a quorum needs at least three racks, because with fewer one lost node fails every request of its token: add racks or use DC_ONE'
-              rule: self.consistency.write == 'DC_ONE' || size(self.racks) >= 3
+            - message: 'consistency: two racks have no majority after one failure, so a quorum needs three racks: add a rack, or set consistency.read and consistency.write to DC_ONE and accept that a failover can lose writes'
+              rule: size(self.racks) != 2 || has(self.consistency.read) && self.consistency.read == 'DC_ONE' && has(self.consistency.write) && self.consistency.write == 'DC_ONE'
             - message: 'store.persistence needs a volume: set it to none, or storage.medium to Volume'
               rule: self.storage.medium != 'None' || !has(self.store.persistence) || self.store.persistence == 'none'
             - message: 'hibernated needs a volume, and store.persistence aof or rdb: without them the ring would lose all its data; take a backup and delete the ring instead'
@@ -3509,8 +3529,8 @@ spec:
               rule: self.store.kind != 'memcached' || !(has(self.bootstrap))
             - message: 'refresh: a store of kind memcached lacks the ability "backups", because memcached takes no snapshots: remove this field'
               rule: self.store.kind != 'memcached' || !(has(self.refresh))
-            - message: 'access: a store of kind memcached lacks the ability "passwords", because memcached''s text protocol has no login that clients agree on: close the ring with tls.clientCertificates.required, and give neither passwordSecret nor users'
-              rule: self.store.kind != 'memcached' || !(has(self.access) && (has(self.access.passwordSecret) || has(self.access.users) && size(self.access.users) > 0 || !has(self.tls) || !has(self.tls.clientCertificates) || !self.tls.clientCertificates.required))
+            - message: 'access: a store of kind memcached lacks the ability "passwords", because memcached''s text protocol has no login that clients agree on: close the ring with tls.clientCertificates, or open it with passwordRequired false, and give neither passwordSecret nor users'
+              rule: self.store.kind != 'memcached' || !(has(self.access) && (has(self.access.passwordSecret) || has(self.access.users) && size(self.access.users) > 0 || self.access.?passwordRequired.orValue(!has(self.tls) || !has(self.tls.clientCertificates) || !self.tls.clientCertificates.?required.orValue(true))))
             - message: 'remoteDatacenters: a store of kind memcached lacks the ability "several datacenters", because only one replica can decide `cas`, `add` and `incr`: run a separate ring in each datacenter'
               rule: self.store.kind != 'memcached' || !(size(self.remoteDatacenters) > 0)
             - message: 'home: a store of kind memcached lacks the ability "several datacenters", because only one replica can decide `cas`, `add` and `incr`: remove this field'
@@ -3524,15 +3544,26 @@ spec:
             - message: 'nodesPerRack: a store of kind memcached lacks the ability "moving keys between tokens", because moves need one order of writes: keep the number and give the nodes more memory or disk, or create a second ring'
               rule: self.store.kind != 'memcached' || !(self.nodesPerRack != oldSelf.nodesPerRack)
             - message: 'consistency.durability: Disk needs quorum writes, because DC_ONE answers before a majority has a write: set consistency.write to DC_QUORUM'
-              rule: '!(has(self.consistency.durability) && self.consistency.durability == ''Disk'' && self.consistency.write == ''DC_ONE'')'
+              rule: '!(has(self.consistency.durability) && self.consistency.durability == ''Disk'' && has(self.consistency.write) && self.consistency.write == ''DC_ONE'')'
             - message: 'consistency.durability: Disk needs volumes: create a ring with storage.medium Volume'
               rule: '!(has(self.consistency.durability) && self.consistency.durability == ''Disk'' && self.storage.medium == ''None'')'
             - message: 'consistency.durability: Disk needs the append-only file, because no other file has every write: set store.persistence to aof'
               rule: '!(has(self.consistency.durability) && self.consistency.durability == ''Disk'' && has(self.store.persistence) && self.store.persistence != ''aof'')'
             - message: 'consistency.durability: Disk needs one order, because only its log shows which volume has every write: set consistency.order to One'
               rule: '!(has(self.consistency.durability) && self.consistency.durability == ''Disk'' && has(self.consistency.order) && self.consistency.order == ''Classical'')'
-            - message: 'consistency.durability: Disk excludes home.localWrites, because a local write is answered before it is on disk: remove one of the two'
-              rule: '!(has(self.consistency.durability) && self.consistency.durability == ''Disk'' && has(self.home) && has(self.home.localWrites) && self.home.localWrites)'
+            - message: 'consistency.durability: Disk excludes home.localWrites in a following ring, because a local write is answered before it is on disk: remove one of the two'
+              rule: '!(has(self.consistency.durability) && self.consistency.durability == ''Disk'' && has(self.home) && has(self.home.localWrites) && self.home.localWrites && self.home.datacenter != self.datacenter)'
+            - message: 'consistency.durability: Disk needs at least three racks, so that a write outlives a volume: add racks, or remove the field'
+              rule: '!(has(self.consistency.durability) && self.consistency.durability == ''Disk'' && size(self.racks) < 3)'
+            - message: 'consistency.durability: Disk excludes recovery.afterwards Serve, because no timeout may discard its writes: remove one of the two'
+              optionalOldSelf: true
+              rule: '!(has(self.consistency.durability) && self.consistency.durability == ''Disk'') || self.recovery.?afterwards.orValue('''') != ''Serve'' || oldSelf.?recovery.?afterwards.orValue('''') == ''Serve'''
+            - message: 'remoteDatacenters: without a home, the other datacenter misses writes for good at each of its restarts: link the rings with `kubectl dynomite join`, or set acceptMissedWrites to true in the entry'
+              optionalOldSelf: true
+              rule: has(self.home) || self.remoteDatacenters.all(d, d.?acceptMissedWrites.orValue(false) || oldSelf.hasValue() && !has(oldSelf.value().home) && oldSelf.value().remoteDatacenters.exists(o, o.name == d.name))
+            - message: 'memcached has no passwords: close the ring with tls.clientCertificates, or let every client in with access.passwordRequired false'
+              optionalOldSelf: true
+              rule: oldSelf.hasValue() || self.store.kind != 'memcached' || !self.?access.?passwordRequired.orValue(true) || has(self.tls) && has(self.tls.clientCertificates) && (has(self.tls.clientCertificates.required) || self.tls.?clients.orValue('required') == 'required')
             - message: 'backup.log: needs at least two racks, because only a follower''s snapshot has a position in the log: add racks'
               rule: '!(has(self.backup) && has(self.backup.log) && (size(self.racks) < 2))'
             - message: 'backup.log: needs persistence, because the log is read from the volume: use storage.medium Volume, and store.persistence aof or rdb'
@@ -3697,6 +3728,52 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              effective:
+                description: The consistency and recovery settings that apply, with the defaults resolved.
+                properties:
+                  afterwards:
+                    description: The action after recovery.waitSeconds.
+                    enum:
+                    - Serve
+                    - Ask
+                    type: string
+                  durability:
+                    description: The durability. The condition `Durable` says whether Disk holds yet.
+                    enum:
+                    - Memory
+                    - Disk
+                    type: string
+                  netflixEngine:
+                    description: Whether a node runs Netflix's engine.
+                    type: boolean
+                  read:
+                    description: The level of reads.
+                    enum:
+                    - DC_ONE
+                    - DC_QUORUM
+                    - DC_SAFE_QUORUM
+                    type: string
+                  syncs:
+                    description: 'Whether the stores sync each write: with Disk, and by default in a single rack.'
+                    type: boolean
+                  why:
+                    description: Why these settings apply.
+                    type: string
+                  write:
+                    description: The level of writes.
+                    enum:
+                    - DC_ONE
+                    - DC_QUORUM
+                    - DC_SAFE_QUORUM
+                    type: string
+                required:
+                - afterwards
+                - durability
+                - read
+                - syncs
+                - why
+                - write
+                type: object
               endpoint:
                 description: Where clients inside Kubernetes connect, `host:port`.
                 type: string
@@ -4501,6 +4578,8 @@ spec:
           rule: self.spec.racks.all(r, size(self.metadata.name) + 1 + size(r.name) <= 52)
         - message: 'home cannot be removed once it is in force, because each datacenter would accept writes of its own: to run this ring alone, make it the home and remove remoteDatacenters'
           rule: has(self.spec.home) || !has(oldSelf.spec.home) || !has(self.status) || !has(self.status.home)
+        - message: 'access asks for a password too, which would lock this ring''s clients out: set access.passwordRequired to true or false'
+          rule: has(oldSelf.spec.access) || !has(self.spec.access) || !has(self.spec.access.metricsTokenSecret) && !has(self.spec.access.descriptionTokenSecret) || has(self.spec.access.passwordRequired) || !has(self.status) || self.status.?access.?passwordRequired.orValue(false)
         - message: 'refresh.sourceCluster is this cluster itself: each refresh would lose all writes since its last backup; name the ring that should supply the data'
           rule: '!has(self.spec.refresh) || has(self.spec.refresh.sourceCluster.namespace) || self.spec.refresh.sourceCluster.name != self.metadata.name'
         - message: 'storage.size cannot shrink below what the volumes have (status.volumeSize) once the ring has served: Kubernetes volumes only grow; keep the size or choose a larger one'

@@ -42,7 +42,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: A restore of a DynomiteCluster. A ring has one at a time; clients are not served while the data is exchanged.
+        description: A restore of a DynomiteCluster. A ring has one at a time; clients are not served while the data is exchanged. A restore runs once for each name and spec, even if it is deleted and created again.
         properties:
           spec:
             description: |-

@@ -35,9 +35,6 @@ crds:
   install: true
   # Whether the definitions stay on uninstall. Deleting them deletes all rings.
   keep: true
-  # Whether the definitions come with a ValidatingAdmissionPolicy, by which
-  # kubectl warns of unsafe settings. It refuses nothing.
-  warnings: true
 
 rbac:
   # Whether the release creates Roles and bindings.

@@ -14,11 +14,6 @@ spec:
       zone: zone-b
     - name: dc1-c
       zone: zone-c
-  consistency:
-    read: DC_QUORUM
-    write: DC_QUORUM
-  access: {}
-  tls: {}
   store:
     kind: kvrocks
     image: docker.io/apache/kvrocks:2.14.0

@@ -13,11 +13,14 @@ spec:
       zone: zone-b
     - name: dc1-c
       zone: zone-c
-  # memcached has no passwords. This policy admits only pods in the ring's namespace.
-  # To require client certificates too, set tls.clientCertificates.
-  networkPolicy: {}
+  # memcached has no passwords, and many of its clients have no TLS. So this ring admits every
+  # client, and a network policy admits only pods in the ring's namespace. To close the ring,
+  # replace access and tls with: tls: {clientCertificates: {caSecret: clients-ca}}
+  access:
+    passwordRequired: false
   tls:
     clients: optional
+  networkPolicy: {}
   store:
     kind: memcached
     image: docker.io/library/memcached:1.6

@@ -14,10 +14,6 @@ spec:
       zone: zone-b
     - name: dc1-c
       zone: zone-c
-  # Require a generated password and TLS, for clients and between nodes. Applications
-  # find the connection details in the Secret cache-app.
-  access: {}
-  tls: {}
   store:
     image: docker.io/valkey/valkey:8.1
     resources:

@@ -15,15 +15,10 @@ metadata:
 spec:
   datacenter: dc1
   nodesPerRack: 2
-  access: {}
-  tls: {}
   racks:
     - name: dc1-a
     - name: dc1-b
     - name: dc1-c
-  consistency:
-    read: DC_QUORUM
-    write: DC_QUORUM
   store:
     image: docker.io/valkey/valkey:8.1
   storage:

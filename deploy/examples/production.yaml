@@ -11,11 +11,7 @@ spec:
     - {name: dc1-a, zone: zone-a}
     - {name: dc1-b, zone: zone-b}
     - {name: dc1-c, zone: zone-c}
-  consistency:
-    read: DC_QUORUM
-    write: DC_QUORUM
-  access: {}
-  tls: {}
+  networkPolicy: {}
   store:
     image: docker.io/valkey/valkey:8.1
     resources:

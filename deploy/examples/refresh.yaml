@@ -17,11 +17,11 @@ metadata:
 spec:
   datacenter: dc1
   nodesPerRack: 1
-  access: {}
-  tls: {}
   racks:
     - name: dc1-a
     - name: dc1-b
+  # Two racks have no majority after one failure, so a failover can lose writes.
+  consistency: {read: DC_ONE, write: DC_ONE}
   store:
     image: docker.io/valkey/valkey:8.1
   storage:

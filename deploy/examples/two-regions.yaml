@@ -13,15 +13,11 @@ spec:
     - name: dc1-a
     - name: dc1-b
     - name: dc1-c
-  consistency:
-    write: DC_QUORUM
   home:
     datacenter: dc1
   remoteDatacenters:
     - name: dc2
       linkSecret: far-link
-  access: {}
-  tls: {}
   store:
     image: docker.io/valkey/valkey:8.1
   storage:
@@ -38,8 +34,8 @@ spec:
     - name: dc2-a
     - name: dc2-b
     - name: dc2-c
-  consistency:
-    write: DC_QUORUM
+  # Reads go to the home by default. To answer them here, with data that may be stale, add:
+  # consistency: {read: DC_ONE}
   home:
     datacenter: dc1
     # If true, dc2 acknowledges simple writes itself, even while dc1 is unreachable.
@@ -48,8 +44,6 @@ spec:
   remoteDatacenters:
     - name: dc1
       linkSecret: near-link
-  access: {}
-  tls: {}
   store:
     image: docker.io/valkey/valkey:8.1
   storage:

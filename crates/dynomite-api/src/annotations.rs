@@ -59,9 +59,6 @@ pub const ANNOTATION_ACCEPT_LOSS: &str = "dynomite.io/accept-loss";
 /// `status.missedWrites` counts the writes that other datacenters have missed, and the
 /// administrator accepts that this many are missing.
 pub const ANNOTATION_ACCEPT_MISSED_WRITES: &str = "dynomite.io/accept-missed-writes";
-/// Annotation on a `DynomiteCluster`, set by an administrator: `true` turns off the warning that a
-/// failover can lose writes at `DC_ONE`.
-pub const ANNOTATION_ACCEPT_DC_ONE: &str = "dynomite.io/accept-dc-one";
 /// Annotation on a pod, set by an administrator: give this node a fresh volume and a new pod. The
 /// value is the pod's UID. With `<uid>,force` it applies even if no other node is known to hold the
 /// data.

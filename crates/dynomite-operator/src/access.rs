@@ -154,18 +154,16 @@ pub async fn look(
     for (name, read) in names.iter().zip(join_all(reads).await) {
         cache.take(name, read, credentials.contains(name), now);
     }
-    let random = || cluster.has_access().then(random_text).flatten();
     let mut sources = AccessSources {
         objects: cache.objects.clone(),
         operator_namespace: ctx.client.default_namespace().to_owned(),
         ..AccessSources::default()
     };
-    match (random(), random()) {
+    match (random_text(), random_text()) {
         (Some(password), Some(salt)) => sources.random = [password, salt],
         // Without random numbers no password can be generated. Report no objects, so that the
         // planner does not try.
-        _ if cluster.has_access() => sources.objects.clear(),
-        _ => {}
+        _ => sources.objects.clear(),
     }
     sources
 }

@@ -243,6 +243,7 @@ async fn reconcile_once(
         }
     };
     let observed = Box::pin(observe(ctx, memory, &cluster)).await;
+    let cluster = cluster.given(&observed);
     let plan = plan(&cluster, &observed, ctx.now());
     memory.bucket_tasks.confirm(&plan.bucket_tasks, began);
     memory.access.note(&plan, began);

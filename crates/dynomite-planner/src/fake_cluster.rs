@@ -18,10 +18,11 @@ mod stores;
 use std::collections::BTreeMap;
 
 use dynomite_api::contract::{
-    Account, AppliedPosition, ArchiveReport, Call, CallOutcome, CompareReport, NodeDesired,
-    OrderFacts, ProofKind, Received, RestoreReport, SnapshotReport, StoreFacts, StoreKind,
+    Account, AppliedPosition, ArchiveReport, Call, CallOutcome, CompareReport, ConsistencyLevel,
+    NodeDesired, OrderFacts, ProofKind, Received, RestoreReport, SnapshotReport, StoreFacts,
+    StoreKind,
 };
-use dynomite_api::crd::DynomiteCluster;
+use dynomite_api::crd::{ConsistencySpec, DynomiteCluster};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;
@@ -174,7 +175,8 @@ pub(crate) fn defaults() -> Defaults {
 }
 
 /// A `DynomiteCluster` named `ring` in the namespace `data`, with racks `a`, `b`, ... in zones
-/// `zone-a`, `zone-b`, ...
+/// `zone-a`, `zone-b`, ... It is open, not durable, and gives up by a timer, so that each test
+/// chooses what it needs beyond that.
 pub(crate) fn resource(racks: usize, nodes: u32) -> DynomiteCluster {
     let racks: Vec<_> = (0..racks)
         .map(|i| {
@@ -195,11 +197,23 @@ pub(crate) fn resource(racks: usize, nodes: u32) -> DynomiteCluster {
         },
         "spec": {
             "datacenter": "dc1", "racks": racks, "nodesPerRack": nodes,
-            "consistency": {"read": level, "write": level},
+            "consistency": {"read": level, "write": level, "durability": "Memory"},
+            "recovery": {"afterwards": "Serve"},
+            "access": {"passwordRequired": false},
+            "tls": {"clients": "disabled", "peers": "optional"},
             "store": {"image": "docker.io/valkey/valkey:8.1"},
         },
     }))
     .expect("a resource")
+}
+
+/// Reads and writes at `DC_ONE`, as two racks need.
+pub(crate) fn at_one() -> ConsistencySpec {
+    ConsistencySpec {
+        read: Some(ConsistencyLevel::DcOne),
+        write: Some(ConsistencyLevel::DcOne),
+        ..ConsistencySpec::default()
+    }
 }
 
 impl FakeCluster {
@@ -250,7 +264,8 @@ impl FakeCluster {
     }
 
     pub(crate) fn cluster(&self) -> Cluster {
-        Cluster::new(&self.resource, &self.defaults).expect("a valid resource")
+        let cluster = Cluster::new(&self.resource, &self.defaults).expect("a valid resource");
+        cluster.given(&self.observed)
     }
 
     pub(crate) fn plan(&self) -> Plan {

@@ -9,6 +9,7 @@
 //! ```text
 //! Cluster::new       1. checks the resource, and resolves its defaults
 //! Observed           2. the operator lists the objects, and asks each node for its report
+//! Cluster::given        resolves the defaults that depend on the ring's pods and on its past
 //! plan               3. decides what to do now
 //! ├ Ring::new           joins each declared node with its pod, its claim and its report
 //! ├ Underway::new       finds the running operations that steps may have to wait for

@@ -121,8 +121,8 @@ impl World {
     /// ring must have settled.
     pub(crate) fn resume_races(&mut self) {
         let levels = &self.server.resource.spec.consistency;
-        let is_promised =
-            levels.write != ConsistencyLevel::DcOne && levels.order != Some(WriteOrder::Classical);
+        let is_promised = levels.write != Some(ConsistencyLevel::DcOne)
+            && levels.order != Some(WriteOrder::Classical);
         if is_promised && self.application.races.is_none() {
             self.application.races = Some(mix(&self.config));
         }

@@ -132,7 +132,7 @@ impl World {
         self.operator.passes += 1;
         let now = shown(self.ring.now, self.operator.clock_ms);
         let cluster = match Cluster::new(&view.resource, &defaults(&self.config)) {
-            Ok(cluster) => cluster,
+            Ok(cluster) => cluster.given(&view.observed),
             Err(violations) => {
                 self.oracle
                     .fail(format!("the resource is refused: {violations}"));

@@ -199,16 +199,12 @@ fn resource(config: &WorldConfig) -> DynomiteCluster {
         .take(config.racks)
         .map(|letter| json!({"name": format!("{datacenter}-{letter}"), "zone": format!("zone-{letter}")}))
         .collect();
-    // Use `DC_ONE` for a single rack, because the API rejects `DC_QUORUM` there. The only replica
-    // is a quorum anyway.
-    let level = if config.quorum && config.racks > 1 {
-        "DC_QUORUM"
-    } else {
-        "DC_ONE"
-    };
+    let level = if config.quorum { "DC_QUORUM" } else { "DC_ONE" };
     let order = config.classical.then_some("Classical");
     let order = order.or(config.asks_for_order().then_some("One"));
-    let durability = config.durable.then_some("Disk");
+    // A durable ring gets its durability by default.
+    let durability = (!config.durable).then_some("Memory");
+    let afterwards = (!config.durable).then_some("Serve");
     let medium = if config.persistent { "Volume" } else { "None" };
     serde_json::from_value(json!({
         "apiVersion": "dynomite.io/v1alpha1", "kind": "DynomiteCluster",
@@ -219,6 +215,10 @@ fn resource(config: &WorldConfig) -> DynomiteCluster {
         "spec": {
             "datacenter": datacenter, "racks": racks, "nodesPerRack": config.nodes,
             "consistency": {"read": level, "write": level, "order": order, "durability": durability},
+            "recovery": {"afterwards": afterwards},
+            // The simulated network has neither passwords nor TLS.
+            "access": {"passwordRequired": false},
+            "tls": {"clients": "disabled", "peers": "optional"},
             "store": {"image": "docker.io/valkey/valkey:8.1"},
             "storage": {"medium": medium},
         },

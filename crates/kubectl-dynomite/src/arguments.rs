@@ -445,6 +445,9 @@ pub(crate) enum Command {
     Version {
         #[command(flatten)]
         target: Target,
+        /// Print the patch that must precede going back to release 0.6
+        #[arg(long)]
+        downgrade: bool,
     },
 }
 
@@ -481,7 +484,7 @@ impl Command {
             | Self::Maintenance { target, .. }
             | Self::Scale { target, .. }
             | Self::Obstacles { target }
-            | Self::Version { target }
+            | Self::Version { target, .. }
             | Self::Pause { target }
             | Self::Hibernate { target, .. }
             | Self::Resume { target, .. }

@@ -3,18 +3,22 @@
 
 use dynomite_api::contract::{ConsistencyLevel, HomeRole, Persistence};
 use dynomite_api::crd::{
-    ClientTlsMode, ConditionType, DynomiteClusterSpec, DynomiteClusterStatus, PeerTlsMode,
-    SharedPlace, StorageMedium, WriteOrder, condition,
+    ClientTlsMode, ConditionType, Durability, DynomiteClusterSpec, DynomiteClusterStatus,
+    EffectiveStatus, PeerTlsMode, SharedPlace, StorageMedium, WriteOrder, condition,
 };
 
 /// Describes which failures acknowledged writes survive. The text completes a sentence that begins
 /// with the line's title, "Writes".
-pub(crate) fn describe(spec: &DynomiteClusterSpec, status: &DynomiteClusterStatus) -> String {
+pub(crate) fn describe(
+    spec: &DynomiteClusterSpec,
+    status: &DynomiteClusterStatus,
+    effective: &EffectiveStatus,
+) -> String {
     let says = |of, value| condition(&status.conditions, of).is_some_and(|it| it.status == value);
     if spec.store.kind.is_cache() {
         return "may be lost at any time, because this ring is a cache".to_owned();
     }
-    let is_quorum = spec.consistency.write != ConsistencyLevel::DcOne;
+    let is_quorum = effective.write != ConsistencyLevel::DcOne;
     if let Some(home) = status
         .home
         .as_ref()
@@ -52,6 +56,9 @@ pub(crate) fn describe(spec: &DynomiteClusterSpec, status: &DynomiteClusterStatu
     let is_classical = spec.consistency.order == Some(WriteOrder::Classical)
         || says(ConditionType::OneOrder, "False");
     match spec.racks.len() {
+        1 if effective.syncs => {
+            "have one copy, which survives a power cut, but not the loss of its volume".to_owned()
+        }
         1 => format!("have one copy, and a power cut can lose {at_risk}"),
         2 => format!("may be lost in a failover; to prevent that, add a third rack and {remedy}"),
         _ if !is_quorum && shared.is_some() => {
@@ -61,7 +68,7 @@ pub(crate) fn describe(spec: &DynomiteClusterSpec, status: &DynomiteClusterStatu
         _ if is_classical => format!(
             "reach a majority, but racks may differ without leaders; a power cut of all racks can lose {at_risk}"
         ),
-        _ if !spec.is_durable() => {
+        _ if effective.durability == Durability::Memory => {
             format!("{survive}; a power cut of all racks can lose {at_risk}")
         }
         _ if says(ConditionType::Durable, "True") && shared.is_some() => {

@@ -3,8 +3,8 @@
 use anyhow::{Context as _, Result, bail, ensure};
 use dynomite_api::annotations::{APP_NAME, LABEL_INSTANCE, LABEL_NAME};
 use dynomite_api::crd::{
-    ClusterPhase, DynomiteCluster, DynomiteClusterSpec, DynomiteClusterStatus, NodeStatus,
-    RangeStatus,
+    ClusterPhase, DynomiteCluster, DynomiteClusterSpec, DynomiteClusterStatus, EffectiveStatus,
+    NodeStatus, RangeStatus, RingFacts,
 };
 use kube::ResourceExt;
 use serde_json::{Value, json};
@@ -97,6 +97,17 @@ impl Ring {
     pub(crate) fn current_status(&self) -> Option<&DynomiteClusterStatus> {
         self.status()
             .filter(|it| it.observed_generation == self.resource.metadata.generation)
+    }
+
+    /// The consistency and recovery settings that apply. An operator of 0.6 does not report them.
+    pub(crate) fn effective(&self) -> EffectiveStatus {
+        let reported = self.status().and_then(|it| it.effective.clone());
+        reported.unwrap_or_else(|| {
+            self.spec().effective(&RingFacts {
+                awaits_upgrade: true,
+                ..RingFacts::default()
+            })
+        })
     }
 
     pub(crate) fn is_in(&self, phase: ClusterPhase) -> bool {

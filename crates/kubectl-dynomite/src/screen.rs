@@ -230,6 +230,7 @@ fn details(view: &View) -> String {
         ("Local writes", view.local_writes.clone()),
         ("Datacenters", datacenters.collect()),
         ("Writes", vec![view.writes.clone()]),
+        ("Settings", vec![view.settings.clone()]),
         ("Lost writes", view.lost_writes.clone()),
         ("Refused", view.refused.iter().cloned().collect()),
         ("Access", vec![view.access.clone()]),

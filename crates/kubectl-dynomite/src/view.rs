@@ -43,6 +43,8 @@ pub(crate) struct View {
     pub consistency: String,
     /// A description of which failures the acknowledged writes survive.
     pub writes: String,
+    /// Why the ring has its durability, and the other defaults that a user may not expect.
+    pub settings: String,
     /// The most recent losses of acknowledged writes, the newest first.
     pub lost_writes: Vec<String>,
     /// A message about recent requests that the ring has refused, although a single Redis server
@@ -136,6 +138,7 @@ impl View {
         let databases = holders
             .max_by_key(|it| it.keys)
             .and_then(|it| Some(scrapes.get(&it.name)?.as_ref().ok()?.other_databases()));
+        let effective = ring.effective();
         Self {
             headline,
             name: ring.name(),
@@ -149,10 +152,11 @@ impl View {
             phase: status.phase,
             consistency: format!(
                 "read {}, write {}",
-                spec.consistency.read.name(),
-                spec.consistency.write.name()
+                effective.read.name(),
+                effective.write.name()
             ),
-            writes: promise::describe(spec, status),
+            writes: promise::describe(spec, status, &effective),
+            settings: effective.why,
             lost_writes: (status.losses().iter().rev())
                 .map(|it| format!("at {}: {}", it.at.0, it.message))
                 .collect(),

@@ -117,7 +117,8 @@ pub fn ask_engine(
     pod: &str,
     text: &str,
 ) -> Result<String> {
-    let is_open = ring.get()?["status"]["access"].is_null();
+    let access = ring.get()?["status"]["access"].take();
+    let is_open = access["passwordRequired"] != true && access["clientTls"] != "required";
     let [flag, address] = if is_open {
         ["-p", "8102"]
     } else {

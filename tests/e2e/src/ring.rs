@@ -20,17 +20,60 @@ const STORE_SOCKET: &str = "/run/dynomite/store.sock";
 /// How long a ring may take to become Ready.
 pub const READY_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// Reads a manifest from `deploy/examples`, and removes passwords and client TLS from it. The
-/// clients of most tests use neither, and these tests also run against Netflix's engine.
+/// What the tests add to `three-zones.yaml`: small nodes, and reads that show each rack's own data.
+const THREE_ZONES: &str = "  consistency: {read: DC_ONE, write: DC_QUORUM}
+  store:
+    image: docker.io/valkey/valkey:8.1
+    resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {memory: 256Mi}}
+  storage: {size: 1Gi}
+";
+
+/// Reads a manifest from `deploy/examples`, for [`TestRing::manifest`]. Its clients need no TLS,
+/// even if it has TLS for peers.
 pub fn open_example(file: &str) -> Result<String> {
     let path = PathBuf::from(variable("DYNOMITE_E2E_ROOT")?)
         .join("deploy/examples")
         .join(file);
-    let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
-    let text = text
-        .replace("  access: {}\n", "")
-        .replace("  tls: {}\n", "");
+    let mut text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
+    if file == "three-zones.yaml" {
+        text += THREE_ZONES;
+    }
     Ok(text.replace("  tls:\n", "  tls:\n    clients: disabled\n"))
+}
+
+/// Sets each absent safety setting to its cheapest value. The clients of most tests use neither a
+/// password nor TLS, and these tests also run against Netflix's engine. A field that is `null` stays
+/// absent, and so gets the operator's default.
+fn relax(spec: &mut Value) {
+    let mut fill = |group: &str, field: &str, value: &str| {
+        let is_absent = spec[group].get(field).is_none();
+        if is_absent {
+            spec[group][field] = json!(value);
+        }
+        is_absent
+    };
+    fill("consistency", "read", "DC_ONE");
+    fill("consistency", "write", "DC_ONE");
+    if fill("consistency", "durability", "Memory") {
+        fill("recovery", "afterwards", "Serve");
+    }
+    for (field, open) in [
+        ("access", json!({"passwordRequired": false})),
+        ("tls", json!({"clients": "disabled", "peers": "optional"})),
+    ] {
+        if spec.get(field).is_none() {
+            spec[field] = open;
+        }
+    }
+}
+
+/// Whether the installed CRD is of a release that has the values of [`relax`] as its defaults.
+fn has_relaxed_defaults(cluster: &TestCluster) -> Result<bool> {
+    let definition =
+        "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/dynomiteclusters.dynomite.io";
+    let spec = &cluster.read(definition)?["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]
+        ["spec"];
+    Ok(spec["properties"]["consistency"]["default"]["write"] == "DC_ONE")
 }
 
 /// A `DynomiteCluster` in a namespace of a test.
@@ -73,8 +116,22 @@ impl<'a> TestRing<'a> {
         Self::manifest(cluster, namespace, &ring.to_string())
     }
 
-    /// Creates or updates a ring by applying the YAML in `text`.
+    /// Creates or updates a ring by applying the YAML in `text`, with the cheapest value for each
+    /// absent safety setting.
     pub fn manifest(
+        cluster: &'a TestCluster,
+        namespace: &'a Namespace,
+        text: &str,
+    ) -> Result<Self> {
+        let mut document: Value = serde_yaml::from_str(text)?;
+        if !has_relaxed_defaults(cluster)? {
+            relax(&mut document["spec"]);
+        }
+        Self::as_written(cluster, namespace, &document.to_string())
+    }
+
+    /// Creates or updates a ring by applying the YAML in `text`.
+    pub fn as_written(
         cluster: &'a TestCluster,
         namespace: &'a Namespace,
         text: &str,
@@ -194,11 +251,9 @@ impl<'a> TestRing<'a> {
         })
     }
 
-    /// The ring's Warning Events, except `RingOpen`, which every ring without a password and TLS
-    /// gets.
+    /// The ring's Warning Events.
     pub fn warnings(&self) -> Result<Vec<String>> {
-        let selector =
-            "--field-selector=type=Warning,involvedObject.kind=DynomiteCluster,reason!=RingOpen";
+        let selector = "--field-selector=type=Warning,involvedObject.kind=DynomiteCluster";
         let columns = "--output=custom-columns=:reason,:message";
         let words = ["get", "events", selector, columns, "--no-headers"];
         let events = self.namespace.kubectl(&words)?;

@@ -12,9 +12,16 @@ use crate::contract::NetflixScope;
 pub const DEFAULT_OVERLAP_SECONDS: u32 = 300;
 
 /// Passwords and users. All Secrets are in the cluster's namespace.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
+#[x_kube(
+    validation = Rule::new("!has(self.passwordRequired) || self.passwordRequired || !has(self.passwordSecret) && (!has(self.users) || size(self.users) == 0)").message("access.passwordRequired false gives everybody all permissions: remove it, or remove passwordSecret and users"),
+    validation = Rule::new("has(self.passwordRequired) || !has(oldSelf.passwordRequired) || oldSelf.passwordRequired").message("access without passwordRequired asks for a password, and would lock this ring's clients out: set passwordRequired to true or false, or remove all of access")
+)]
 pub struct AccessSpec {
+    /// `false` lets clients in without a password. Absent from `access`: true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password_required: Option<bool>,
     /// The Secret with the default user's password in the entry `password`. Absent: the operator
     /// generates a password, and keeps it in the Secret `<cluster>-password`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -40,6 +47,19 @@ pub struct AccessSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub description_token_secret: Option<String>,
+}
+
+impl Default for AccessSpec {
+    fn default() -> Self {
+        Self {
+            password_required: None,
+            password_secret: None,
+            users: Vec::new(),
+            overlap_seconds: DEFAULT_OVERLAP_SECONDS,
+            metrics_token_secret: None,
+            description_token_secret: None,
+        }
+    }
 }
 
 /// A file of users: lines such as `user shop on >password ~shop:* +@all -@dangerous`.
@@ -69,17 +89,20 @@ pub struct UsersSource {
 #[x_kube(
     validation = Rule::new("!has(self.certificateSecret) || !has(self.issuerRef)").message("tls.certificateSecret and tls.issuerRef are two sources of the same certificate: give one of them, or none to have the operator issue it"),
     validation = Rule::new("!has(self.certificateSecret) || !has(self.hostNames) || size(self.hostNames) == 0").message("tls.hostNames are added to a certificate that is issued for the ring: with tls.certificateSecret, put them into that certificate"),
-    validation = Rule::new("self.clients != 'disabled' || !has(self.clientCertificates)").message("tls.clientCertificates needs TLS: set tls.clients to required or optional"),
-    validation = Rule::new("!has(self.clientCertificates) || !self.clientCertificates.required || self.clients == 'required'").message("tls.clientCertificates.required would not stop a client without TLS: set tls.clients to required")
+    validation = Rule::new("!has(self.clients) || self.clients != 'disabled' || !has(self.clientCertificates)").message("tls.clientCertificates needs TLS: set tls.clients to required or optional"),
+    validation = Rule::new("!has(self.clientCertificates) || !has(self.clientCertificates.required) || !self.clientCertificates.required || !has(self.clients) || self.clients == 'required'").message("tls.clientCertificates.required would not stop a client without TLS: set tls.clients to required")
 )]
 pub struct TlsSpec {
-    /// TLS at port 8102. `optional` serves clients with and without it.
-    #[serde(default)]
-    pub clients: ClientTlsMode,
+    /// TLS at port 8102. `optional` serves clients with and without it. Absent: `required` in a new
+    /// ring, and a ring that has served keeps what it has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "ClientTlsMode")]
+    pub clients: Option<ClientTlsMode>,
     /// TLS at port 8101. Engines always use TLS with peers that support it; `required` refuses
-    /// other peers.
-    #[serde(default)]
-    pub peers: PeerTlsMode,
+    /// other peers. Absent: `required`, once all links use TLS.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "PeerTlsMode")]
+    pub peers: Option<PeerTlsMode>,
     /// The Secret with the certificate that clients see: `tls.crt`, `tls.key`, and `ca.crt` unless
     /// the CA is public. Absent: the ring's own CA or `issuerRef` issues it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -92,7 +115,7 @@ pub struct TlsSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), inner(length(min = 1, max = 253)))]
     pub host_names: Vec<String>,
-    /// Client certificates (mutual TLS). Absent: not requested.
+    /// Client certificates (mutual TLS). Absent: not requested, unless the ring requires them already.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_certificates: Option<ClientCertificatesSpec>,
     /// Secrets with the CA of another datacenter in the entry `ca.crt`.
@@ -106,7 +129,7 @@ pub struct TlsSpec {
 }
 
 /// Whether clients speak TLS.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ClientTlsMode {
     /// No client uses TLS.
@@ -114,18 +137,16 @@ pub enum ClientTlsMode {
     /// Each client chooses.
     Optional,
     /// Every client must use TLS.
-    #[default]
     Required,
 }
 
 /// Whether peers speak TLS.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum PeerTlsMode {
     /// Peers use TLS if they can.
     Optional,
     /// Every peer must use TLS.
-    #[default]
     Required,
 }
 
@@ -172,9 +193,10 @@ pub struct ClientCertificatesSpec {
     /// The Secret with the CAs of the clients' certificates in the entry `ca.crt`.
     #[schemars(length(min = 1, max = 253))]
     pub ca_secret: String,
-    /// Whether clients without a certificate are refused.
-    #[serde(default)]
-    pub required: bool,
+    /// Whether clients without a certificate are refused. Absent: true, unless the ring has a
+    /// password or already serves such clients.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub required: Option<bool>,
 }
 
 /// The encryption of Netflix's engine.

@@ -6,8 +6,8 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 use kube::CustomResourceExt;
 
 use super::{
-    DynomiteBackup, DynomiteCluster, DynomiteRestore, backup_log, durability, modules, quantities,
-    schema, settings_spec, store_abilities, text_formats,
+    DynomiteBackup, DynomiteCluster, DynomiteRestore, backup_log, defaults, durability, modules,
+    quantities, schema, settings_spec, store_abilities, text_formats,
 };
 
 /// The definition of `DynomiteCluster`: the derived schema, with rules for text fields, amounts
@@ -42,6 +42,7 @@ fn finished(mut definition: CustomResourceDefinition) -> CustomResourceDefinitio
         if is_cluster && path == ".spec" {
             store_abilities::constrain(schema);
             durability::constrain(schema);
+            defaults::constrain(schema);
             backup_log::constrain(schema);
         }
         if path.starts_with(".spec.") {
@@ -167,6 +168,46 @@ mod tests {
     fn no_default_lies_below_a_list() {
         let found = paths(|schema, path| schema.default.is_some() && path.contains("[]"));
         assert_eq!(found, NONE);
+    }
+
+    /// A default in the schema would appear in every stored ring, where it looks like a choice.
+    #[test]
+    fn the_schema_leaves_safety_settings_absent() {
+        let found = paths(|schema, path| {
+            let is_of_safety = [
+                ".spec.consistency.",
+                ".spec.tls",
+                ".spec.access",
+                ".spec.recovery.",
+            ]
+            .iter()
+            .any(|it| path.starts_with(it));
+            is_of_safety && schema.default.is_some()
+        });
+        let harmless = [
+            ".spec.access.overlapSeconds",
+            ".spec.recovery.waitSeconds",
+            ".spec.tls.issuerRef.group",
+            ".spec.tls.issuerRef.kind",
+            ".spec.tls.netflix.scope",
+        ];
+        assert_eq!(found, harmless);
+    }
+
+    /// An optional enum shows the description of its type, unless its field has `schemars(with)`.
+    #[test]
+    fn each_safety_setting_says_what_its_absence_means() {
+        let found = paths(|schema, _| schema.description.iter().any(|it| it.contains("Absent")));
+        for field in [
+            "consistency.read",
+            "consistency.write",
+            "consistency.durability",
+            "recovery.afterwards",
+            "tls.clients",
+            "tls.peers",
+        ] {
+            assert!(found.contains(&format!(".spec.{field}")), "{field}");
+        }
     }
 
     #[test]

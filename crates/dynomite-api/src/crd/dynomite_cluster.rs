@@ -45,13 +45,17 @@ use crate::contract::{ConsistencyLevel, Persistence, StoreKind};
     printcolumn(name = "Nodes", type_ = "string", json_path = ".status.nodes"),
     printcolumn(name = "Racks", type_ = "string", json_path = ".status.racksReady"),
     printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase"),
+    printcolumn(name = "Write", type_ = "string", json_path = ".status.effective.write"),
+    printcolumn(name = "Durability", type_ = "string", json_path = ".status.effective.durability"),
+    printcolumn(name = "Closed", type_ = "string", json_path = ".status.conditions[?(@.type=='Closed')].status"),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     printcolumn(name = "Datacenter", type_ = "string", json_path = ".spec.datacenter", priority = 1),
-    printcolumn(name = "Read", type_ = "string", json_path = ".spec.consistency.read", priority = 1),
-    printcolumn(name = "Write", type_ = "string", json_path = ".spec.consistency.write", priority = 1),
+    printcolumn(name = "Read", type_ = "string", json_path = ".status.effective.read", priority = 1),
+    printcolumn(name = "Why", type_ = "string", json_path = ".status.effective.why", priority = 1),
     validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')").message("metadata.name becomes the name of Services: use lower-case letters, digits and '-', and begin with a letter"),
     validation = Rule::new("self.spec.racks.all(r, size(self.metadata.name) + 1 + size(r.name) <= 52)").message("metadata.name and a rack's name together make a StatefulSet's name '<cluster>-<rack>', which may have at most 52 characters: shorten one of them"),
     validation = Rule::new("has(self.spec.home) || !has(oldSelf.spec.home) || !has(self.status) || !has(self.status.home)").message("home cannot be removed once it is in force, because each datacenter would accept writes of its own: to run this ring alone, make it the home and remove remoteDatacenters"),
+    validation = Rule::new("has(oldSelf.spec.access) || !has(self.spec.access) || !has(self.spec.access.metricsTokenSecret) && !has(self.spec.access.descriptionTokenSecret) || has(self.spec.access.passwordRequired) || !has(self.status) || self.status.?access.?passwordRequired.orValue(false)").message("access asks for a password too, which would lock this ring's clients out: set access.passwordRequired to true or false"),
     validation = Rule::new("!has(self.spec.refresh) || has(self.spec.refresh.sourceCluster.namespace) || self.spec.refresh.sourceCluster.name != self.metadata.name").message("refresh.sourceCluster is this cluster itself: each refresh would lose all writes since its last backup; name the ring that should supply the data"),
     validation = Rule::new("!has(self.status) || !has(self.status.servedSince) || !isQuantity(string(self.spec.storage.size)) || quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.spec.storage.size))) >= 0 || has(self.status.volumeSize) && quantity(string(self.spec.storage.size)).compareTo(quantity(string(self.status.volumeSize))) >= 0").message("storage.size cannot shrink below what the volumes have (status.volumeSize) once the ring has served: Kubernetes volumes only grow; keep the size or choose a larger one"),
     validation = Rule::new("!has(self.status) || !has(self.status.servedSince) || has(self.spec.storage.className) == has(oldSelf.spec.storage.className) && (!has(self.spec.storage.className) || self.spec.storage.className == oldSelf.spec.storage.className)").message("storage.className cannot be changed once the ring has served, because its volumes exist: keep it, or create a second cluster with the class you want")
@@ -63,8 +67,7 @@ use crate::contract::{ConsistencyLevel, Persistence, StoreKind};
     validation = Rule::new("self.nodesPerRack != oldSelf.nodesPerRack || has(self.racks[0].tokens) == has(oldSelf.racks[0].tokens) && (!has(self.racks[0].tokens) || self.racks[0].tokens == oldSelf.racks[0].tokens)").message("a rack's tokens cannot be changed, except together with nodesPerRack: restore the list as it was"),
     validation = Rule::new("has(self.home) || self.remoteDatacenters.all(d, has(d.seeds) || has(d.describe))").message("a linkSecret carries writes only with a home: name the same datacenter in home.datacenter of every ring"),
     validation = Rule::new("!has(self.home) && !has(self.gateway) || self.racks.all(r, r.name != 'gateway')").message("a ring with a home or a gateway cannot have a rack called 'gateway': '<cluster>-gateway' is the Service for other datacenters; replace that rack first"),
-    validation = Rule::new("self.consistency.read == 'DC_ONE' || size(self.racks) >= 3").message("consistency.read: a quorum needs at least three racks, because with fewer one lost node fails every request of its token: add racks or use DC_ONE"),
-    validation = Rule::new("self.consistency.write == 'DC_ONE' || size(self.racks) >= 3").message("consistency.write: a quorum needs at least three racks, because with fewer one lost node fails every request of its token: add racks or use DC_ONE"),
+    validation = Rule::new("size(self.racks) != 2 || has(self.consistency.read) && self.consistency.read == 'DC_ONE' && has(self.consistency.write) && self.consistency.write == 'DC_ONE'").message("consistency: two racks have no majority after one failure, so a quorum needs three racks: add a rack, or set consistency.read and consistency.write to DC_ONE and accept that a failover can lose writes"),
     validation = Rule::new("self.storage.medium != 'None' || !has(self.store.persistence) || self.store.persistence == 'none'").message("store.persistence needs a volume: set it to none, or storage.medium to Volume"),
     validation = Rule::new("!has(self.hibernated) || !self.hibernated || self.storage.medium != 'None' && (!has(self.store.persistence) || self.store.persistence != 'none')").message("hibernated needs a volume, and store.persistence aof or rdb: without them the ring would lose all its data; take a backup and delete the ring instead"),
     validation = Rule::new("!has(oldSelf.hibernated) || !oldSelf.hibernated || (has(self.store.persistence) ? self.store.persistence : 'aof') == (has(oldSelf.store.persistence) ? oldSelf.store.persistence : 'aof')").message("store.persistence cannot be changed in a hibernated ring, because no store would read its files: set hibernated to false, and wait until the ring is ready"),
@@ -125,11 +128,12 @@ pub struct DynomiteClusterSpec {
     /// How clients reach the ring. Absent: by a ClusterIP Service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<ServiceSpec>,
-    /// Passwords and users. Absent: clients need no password. A change restarts nothing.
+    /// Passwords and users. Absent: a new ring gets a generated password, and a ring that has served
+    /// keeps what it has. A change restarts nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<AccessSpec>,
-    /// TLS. Absent: clients do not use TLS, and it is optional for peers. A change restarts
-    /// nothing.
+    /// TLS. Absent: a new ring requires it, and a ring that has served keeps what it has for
+    /// clients. A change restarts nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsSpec>,
     /// The sources that may reach the pods. Absent: the operator writes no NetworkPolicy.
@@ -193,7 +197,7 @@ pub struct RackSpec {
     #[schemars(length(min = 1, max = 50))]
     pub name: String,
     /// The zone its nodes run in, a value of the label
-    /// `topology.kubernetes.io/zone`. Absent: anywhere.
+    /// `topology.kubernetes.io/zone`. Absent: the scheduler prefers a zone without a replica.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub zone: Option<String>,
@@ -237,6 +241,10 @@ pub struct RemoteDatacenter {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub link_secret: Option<String>,
+    /// `true` accepts that the datacenter misses writes for good whenever it restarts or is
+    /// unreachable. A new entry needs this, unless the ring has a home.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_missed_writes: bool,
 }
 
 /// How many replicas must agree.
@@ -245,21 +253,24 @@ pub struct RemoteDatacenter {
 pub struct ConsistencySpec {
     /// For reads: `DC_ONE` asks the replica in the client's rack, `DC_QUORUM` a majority of the
     /// racks. `DC_SAFE_QUORUM` is like `DC_QUORUM`, but in a ring without leaders the answers must
-    /// also be equal.
-    #[serde(default)]
-    pub read: ConsistencyLevel,
+    /// also be equal. Absent: `DC_QUORUM`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "ConsistencyLevel")]
+    pub read: Option<ConsistencyLevel>,
     /// For writes. All replicas are written at every level; the level is how
-    /// many must have confirmed before the client is answered.
-    #[serde(default)]
-    pub write: ConsistencyLevel,
+    /// many must have confirmed before the client is answered. Absent: `DC_QUORUM`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "ConsistencyLevel")]
+    pub write: Option<ConsistencyLevel>,
     /// One: the writes of a token go through a leader, so locks, counters and queues are correct
     /// across racks. Classical: no leader; each node replicates its own writes, with the lowest
     /// latency. Absent: One, except for memcached or one rack. A change restarts nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub order: Option<WriteOrder>,
     /// Disk: a write is answered when a majority has it on disk, so it survives a power cut of all
-    /// zones. Absent: Memory, where stores fsync later.
+    /// zones. Memory: stores fsync later. Absent: Disk, unless another setting conflicts with it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Durability")]
     pub durability: Option<Durability>,
 }
 
@@ -339,7 +350,7 @@ pub struct StoreSpec {
     #[schemars(range(min = 10, max = 90))]
     pub memory_percent: u32,
     /// How much data survives the loss of all replicas: `none`, `rdb` (a periodic snapshot) or
-    /// `aof` (every write, synced each second). Absent: `aof` with a volume, otherwise `none`.
+    /// `aof` (every write). Absent: `aof` with a volume, otherwise `none`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub persistence: Option<Persistence>,
     /// Further lines of the store's configuration, as text or numbers; write "yes"

@@ -14,6 +14,7 @@ mod backup_log;
 mod backup_spec;
 mod backup_store;
 mod condition;
+mod defaults;
 mod definition;
 mod durability;
 mod dynomite_cluster;
@@ -63,7 +64,9 @@ pub use condition::{
     CONDITION_COMPLETED, CONDITION_FAILED, CONDITION_FINISHED, CONDITION_VERIFIED, ConditionType,
     condition, missing_finished, set_condition, set_outcome, set_verified,
 };
+pub use defaults::{EffectiveStatus, PastAccess, ResolvedAccess, RingFacts};
 pub use definition::{definition, definitions};
+pub use durability::value_for_disk;
 pub use dynomite_cluster::{
     CompareSpec, ConsistencySpec, Durability, DynomiteCluster, DynomiteClusterSpec, EngineSpec,
     HealthSpec, RackSpec, RemoteDatacenter, StoreSpec, WarmUpSpec, WriteOrder,

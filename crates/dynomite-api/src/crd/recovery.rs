@@ -9,22 +9,23 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RecoverySpec {
-    /// How long the token waits for the missing nodes, seconds.
+    /// How long the token waits for the missing nodes before `afterwards` applies, seconds.
     #[serde(default = "default_wait_seconds")]
     #[schemars(range(min = 0, max = 604_800))]
     pub wait_seconds: u32,
     /// The action after the wait. Serve: the freshest of the nodes that reported serves. Ask: the
-    /// token waits until a missing node is back, or you decide. A ring with
-    /// `consistency.durability: Disk` always asks.
-    #[serde(default)]
-    pub afterwards: Afterwards,
+    /// token waits until a missing node is back, or you decide. A ring with durability Disk
+    /// always asks. Absent: Ask, but Serve with `write: DC_ONE`, without persistence, and for
+    /// memcached.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Afterwards")]
+    pub afterwards: Option<Afterwards>,
 }
 
 /// The action when a missing node does not come back in time.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Afterwards {
     /// The freshest of the nodes that reported serves.
-    #[default]
     Serve,
     /// An administrator decides.
     Ask,
@@ -34,7 +35,7 @@ impl Default for RecoverySpec {
     fn default() -> Self {
         Self {
             wait_seconds: default_wait_seconds(),
-            afterwards: Afterwards::default(),
+            afterwards: None,
         }
     }
 }

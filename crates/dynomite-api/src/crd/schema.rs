@@ -44,6 +44,15 @@ pub(super) fn rule(rule: impl Into<String>, message: impl Into<String>) -> Valid
     }
 }
 
+/// A CEL rule that is also checked when an object is created. `oldSelf` is an optional value in it,
+/// so the rule can demand more of a new object or field than of a stored one.
+pub(super) fn rule_for_new(cel: impl Into<String>, message: impl Into<String>) -> ValidationRule {
+    ValidationRule {
+        optional_old_self: Some(true),
+        ..rule(cel, message)
+    }
+}
+
 /// Adds a rule to a schema.
 pub(super) fn require(schema: &mut JSONSchemaProps, rule: ValidationRule) {
     let rules = schema.x_kubernetes_validations.get_or_insert_default();

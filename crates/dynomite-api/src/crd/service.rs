@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
     validation = Rule::new("!has(self.type) || self.type != 'LoadBalancer' || !has(oldSelf.type) || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)").message("service.loadBalancerClass cannot be changed while the load balancer exists: set service.type to ClusterIP first, then to LoadBalancer with the new class")
 )]
 pub struct ServiceSpec {
-    /// ClusterIP, NodePort or LoadBalancer. Without spec.access, every client
-    /// that reaches the address can read and write all data.
+    /// ClusterIP, NodePort or LoadBalancer. If clients must authenticate, the last two publish
+    /// only the clients' port.
     #[serde(default, rename = "type", skip_serializing_if = "Option::is_none")]
     pub type_: Option<ServiceType>,
     /// Further annotations of the Service, such as the one that makes a cloud's

@@ -42,6 +42,9 @@ pub struct DynomiteClusterStatus {
     /// The Secret with everything that an application needs to connect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub binding: Option<super::BindingStatus>,
+    /// The consistency and recovery settings that apply, with the defaults resolved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub effective: Option<super::EffectiveStatus>,
     /// What the ring requires of clients and peers. Absent without password and TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<super::AccessStatus>,

@@ -45,7 +45,7 @@ const DEMANDS: &[Demand] = &[
         field: "consistency.durability",
         ability: Ability::Volume,
         cel: IS_DURABLE,
-        is_made: DynomiteClusterSpec::is_durable,
+        is_made: DynomiteClusterSpec::asks_for_disk,
         remedy: REMOVE,
     },
     Demand {
@@ -137,9 +137,9 @@ const DEMANDS: &[Demand] = &[
     Demand {
         field: "access",
         ability: Ability::Passwords,
-        cel: "has(self.access) && (has(self.access.passwordSecret) || has(self.access.users) && size(self.access.users) > 0 || !has(self.tls) || !has(self.tls.clientCertificates) || !self.tls.clientCertificates.required)",
+        cel: "has(self.access) && (has(self.access.passwordSecret) || has(self.access.users) && size(self.access.users) > 0 || self.access.?passwordRequired.orValue(!has(self.tls) || !has(self.tls.clientCertificates) || !self.tls.clientCertificates.?required.orValue(true)))",
         is_made: relies_on_passwords,
-        remedy: "close the ring with tls.clientCertificates.required, and give neither passwordSecret nor users",
+        remedy: "close the ring with tls.clientCertificates, or open it with passwordRequired false, and give neither passwordSecret nor users",
     },
     Demand {
         field: "remoteDatacenters",
@@ -194,17 +194,18 @@ const DEMANDS: &[Demand] = &[
     },
 ];
 
-/// Whether the spec needs a store that supports passwords. It does not if client certificates are
-/// required and `access` only sets bearer tokens.
+/// Whether the spec needs a store that supports passwords. It does not if `access` only sets bearer
+/// tokens, and either says so or leaves the login to client certificates.
 fn relies_on_passwords(spec: &DynomiteClusterSpec) -> bool {
     let certificates = spec
         .tls
         .as_ref()
         .and_then(|tls| tls.client_certificates.as_ref());
+    let has_certificates = certificates.is_some_and(|it| it.required != Some(false));
     spec.access.as_ref().is_some_and(|access| {
         access.password_secret.is_some()
             || !access.users.is_empty()
-            || !certificates.is_some_and(|it| it.required)
+            || access.password_required.unwrap_or(!has_certificates)
     })
 }
 

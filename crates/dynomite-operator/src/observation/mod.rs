@@ -42,7 +42,6 @@ pub async fn observe(ctx: &Context, memory: &mut Memory, cluster: &Cluster) -> O
     let now = Instant::now();
     let watches = &ctx.watches;
     cache::look(ctx, &mut memory.certificates, cluster, now).await;
-    let access = access::look(ctx, &mut memory.access, cluster, now).await;
     let (mut pods, mut no_nodes): (BTreeMap<_, _>, BTreeMap<_, _>) =
         of(&watches.pods, &key).into_iter().partition(|(_, pod)| {
             pod.labels()
@@ -95,7 +94,7 @@ pub async fn observe(ctx: &Context, memory: &mut Memory, cluster: &Cluster) -> O
         node_secret: cache::seen(&memory.certificates, |secrets| &secrets.node),
         admin_secret: cache::seen(&memory.certificates, |secrets| &secrets.admin),
         secrets: cache::metadata(&memory.certificates),
-        access: Some(access),
+        access: None,
         kubernetes_nodes: match watches.kubernetes_nodes() {
             Some(nodes) => Seen::Known(nodes),
             None => {
@@ -118,6 +117,9 @@ pub async fn observe(ctx: &Context, memory: &mut Memory, cluster: &Cluster) -> O
     };
     observed.warnings = warnings::look(ctx, memory, &key.namespace, &observed, now).await;
     add_strangers(ctx, memory, cluster, &mut observed, now).await;
+    // A ring may keep Secrets that its spec no longer names, and the token record lists those.
+    let resolved = cluster.clone().given(&observed);
+    observed.access = Some(access::look(ctx, &mut memory.access, &resolved, now).await);
     observed
 }
 

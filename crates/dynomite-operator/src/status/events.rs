@@ -3,8 +3,7 @@
 
 use dynomite_api::contract::{HomeRole, NodePhase, REASON_RESUMED};
 use dynomite_api::crd::{
-    ClientTlsMode, ConditionType, DynomiteClusterStatus, LossReason, NodeStatus, PeerTlsMode,
-    RemedyStatus, condition,
+    ConditionType, DynomiteClusterStatus, LossReason, NodeStatus, RemedyStatus, condition,
 };
 use dynomite_planner::{JOINING, POD_TERMINATES, is_planned_copy};
 
@@ -74,10 +73,6 @@ pub enum EventReason {
     /// Warning: the log archive has a gap. Point-in-time restores are possible again from the next
     /// backup on.
     RestoreWindowEnded,
-    /// Warning: a new ring serves without a password and TLS, or a ring has lost one of them.
-    RingOpen,
-    /// Warning: the ring writes at `DC_ONE`, so a failover can lose writes.
-    FailoverUnsafe,
     /// `spec.paused` was set.
     Paused,
     /// `spec.paused` was unset.
@@ -108,8 +103,6 @@ impl EventReason {
                 | Self::RequestsRefused
                 | Self::RestoreWindowEnded
                 | Self::RemoteUnanswered
-                | Self::RingOpen
-                | Self::FailoverUnsafe
         )
     }
 }
@@ -209,9 +202,6 @@ pub fn changes(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Vec<
     if let Some(refused) = has.filter(|it| had.is_none_or(|had| had.reason != it.reason)) {
         tell(EventReason::RequestsRefused, refused.message.clone());
     }
-    for (reason, message) in unsafe_settings(old, new) {
-        tell(reason, message);
-    }
     for loss in new.losses().iter().filter(|it| !old.losses().contains(it)) {
         let reason = match loss.reason {
             LossReason::WritesConflicted => EventReason::WritesConflicted,
@@ -246,37 +236,6 @@ pub fn changes(old: &DynomiteClusterStatus, new: &DynomiteClusterStatus) -> Vec<
         }
     }
     events
-}
-
-/// Events that repeat the warnings of `kubectl apply`, for users who never see its output.
-fn unsafe_settings(
-    old: &DynomiteClusterStatus,
-    new: &DynomiteClusterStatus,
-) -> impl Iterator<Item = (EventReason, String)> {
-    let [had, has] = [old, new].map(|status| {
-        status.access.as_ref().map_or([false; 3], |it| {
-            [
-                it.password_required,
-                it.client_tls != ClientTlsMode::Disabled,
-                it.peer_tls == PeerTlsMode::Required,
-            ]
-        })
-    });
-    let opens = had.iter().zip(has).any(|(had, has)| *had && !has);
-    let begins_open = old.served_since.is_none() && new.served_since.is_some() && has == [false; 3];
-    let closed = condition(&new.conditions, ConditionType::Closed);
-    let open = closed.filter(|_| opens || begins_open).map(|it| {
-        let message = format!(
-            "{}. To require a password and TLS, set spec.access and spec.tls to {{}}: kubectl drops a field that has no value after its colon",
-            it.message
-        );
-        (EventReason::RingOpen, message)
-    });
-    let [before, risk] =
-        [old, new].map(|it| condition(&it.conditions, ConditionType::FailoverSafe));
-    let risk = risk.filter(|_| before.is_none());
-    let risk = risk.map(|it| (EventReason::FailoverUnsafe, it.message.clone()));
-    open.into_iter().chain(risk)
 }
 
 /// The Event message if the period to which a point-in-time restore is possible (the *window*) has
@@ -562,48 +521,6 @@ mod tests {
             .into_iter()
             .map(|told| told.reason)
             .collect()
-    }
-
-    #[test]
-    fn an_unsafe_setting_is_a_warning_when_it_begins() {
-        let open = with(status(&[]), ConditionType::Closed, false);
-        let closed = |password: bool, tls: &str| {
-            let access = serde_json::json!({"passwordRequired": password, "clientTls": tls, "peerTls": "required"});
-            DynomiteClusterStatus {
-                access: serde_json::from_value(access).expect("an access"),
-                ..open.clone()
-            }
-        };
-        let new = DynomiteClusterStatus {
-            served_since: None,
-            ..open.clone()
-        };
-        let (whole, at_one) = (
-            closed(true, "required"),
-            with(open.clone(), ConditionType::FailoverSafe, false),
-        );
-        for (old, new, reason) in [
-            (&new, &open, Some(EventReason::RingOpen)),
-            (&new, &whole, None),
-            (&whole, &open, Some(EventReason::RingOpen)),
-            (
-                &whole,
-                &closed(false, "required"),
-                Some(EventReason::RingOpen),
-            ),
-            (
-                &whole,
-                &closed(true, "disabled"),
-                Some(EventReason::RingOpen),
-            ),
-            (&open, &whole, None),
-            (&open, &open, None),
-            (&open, &at_one, Some(EventReason::FailoverUnsafe)),
-            (&at_one, &at_one, None),
-        ] {
-            assert_eq!(reasons(old, new), Vec::from_iter(reason));
-            assert!(changes(old, new).iter().all(StatusEvent::warns));
-        }
     }
 
     #[test]

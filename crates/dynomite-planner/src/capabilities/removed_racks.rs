@@ -99,7 +99,7 @@ mod tests {
         world.kill("ring-a-0");
         world.edit(|spec| {
             spec.racks.pop();
-            spec.consistency = dynomite_api::crd::ConsistencySpec::default();
+            spec.consistency = crate::fake_cluster::at_one();
         });
         let first = world.pass();
         assert!(!first.actions.iter().any(|p| p.action.disrupts()));
@@ -124,7 +124,7 @@ mod tests {
         let racks: serde_json::Value = racks.collect();
         world.edit(|spec| {
             spec.racks = serde_json::from_value(racks).expect("racks");
-            spec.consistency = dynomite_api::crd::ConsistencySpec::default();
+            spec.consistency = crate::fake_cluster::at_one();
         });
         world
     }
@@ -163,7 +163,7 @@ mod tests {
         world.tick();
         world.edit(|spec| {
             spec.racks.truncate(1);
-            spec.consistency = dynomite_api::crd::ConsistencySpec::default();
+            spec.consistency = crate::fake_cluster::at_one();
         });
         world
     }
@@ -338,7 +338,7 @@ mod tests {
         world.tick();
         world.edit(|spec| {
             spec.racks.pop();
-            spec.consistency = dynomite_api::crd::ConsistencySpec::default();
+            spec.consistency = crate::fake_cluster::at_one();
         });
         world.pass();
         world.pass();

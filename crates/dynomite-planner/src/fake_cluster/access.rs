@@ -26,7 +26,7 @@ impl FakeCluster {
             return;
         };
         self.sources().random = [self.fresh("password").into(), self.fresh("salt").into()];
-        for name in cluster.access_sources() {
+        for name in cluster.given(&self.observed).access_sources() {
             self.sources()
                 .objects
                 .entry(name)

@@ -2,6 +2,7 @@
 //! `StatefulSet`s, so that an upgrade of the operator restarts no pod.
 
 use dynomite_api::annotations::ANNOTATION_IMAGES;
+use dynomite_api::crd::Durability;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
@@ -29,6 +30,10 @@ pub(crate) struct Images {
     /// releases keep their anti-affinity to all pods of the ring.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) repels_replicas_only: bool,
+    /// Whether the images are of release 0.7 or later. A ring gets the defaults of that release,
+    /// such as `Disk` and the spread over zones, together with its images.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) safe_defaults: bool,
 }
 
 impl Images {
@@ -41,6 +46,7 @@ impl Images {
             pull_policy: defaults.image_pull_policy.clone(),
             patient_probes: true,
             repels_replicas_only: true,
+            safe_defaults: true,
         }
     }
 
@@ -90,7 +96,11 @@ fn in_template(cluster: &Cluster, set: &StatefulSet) -> Option<Images> {
     images.sidecar = container("sidecar")?.image.clone()?;
     let probe = container("sidecar")?.readiness_probe.as_ref();
     images.patient_probes = probe.and_then(|it| it.timeout_seconds) == Some(images.probe_timeout());
-    images.repels_replicas_only = pod.affinity == Some(affinity(cluster, true));
+    let has_affinity = |spreads| pod.affinity == Some(affinity(cluster, true, spreads));
+    images.repels_replicas_only = has_affinity(false) || has_affinity(true);
+    images.safe_defaults = images.sidecar == cluster.defaults.sidecar_image
+        || cluster.status_durability == Some(Durability::Disk)
+        || has_affinity(true) && !has_affinity(false);
     if cluster.spec.dynomite.image.is_none() {
         images.engine = container("dynomite")?.image.clone()?;
     }

@@ -33,7 +33,7 @@ pub(crate) use metadata::{owned, selector};
 pub(crate) use pod::resizable;
 pub(crate) use scratch_pod::scratch;
 pub use services::knows_same_zone;
-pub(crate) use services::{services, single_stack_notice};
+pub(crate) use services::{hides_rest_port, services, single_stack_notice};
 pub(crate) use statefulset::{Template, stateful_set, template_class, template_size};
 pub(crate) use template_origin::changes_template;
 pub(crate) use token_record::{rescaled_token_record, token_record};

@@ -170,7 +170,11 @@ fn spec(
         termination_grace_period_seconds: Some(pod.termination_grace_period_seconds),
         node_selector: Some(node_selector(rack, declared)).filter(|s| !s.is_empty()),
         tolerations: Some(tolerations(cluster, declared)).filter(|t| !t.is_empty()),
-        affinity: Some(affinity(cluster, images.repels_replicas_only)),
+        affinity: Some(affinity(
+            cluster,
+            images.repels_replicas_only,
+            images.safe_defaults && rack.zone.is_none(),
+        )),
         priority_class_name: pod.priority_class_name.clone(),
         image_pull_secrets: some(&pod.image_pull_secrets),
         topology_spread_constraints: some(&pod.topology_spread_constraints),

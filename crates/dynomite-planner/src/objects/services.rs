@@ -4,7 +4,7 @@
 
 use dynomite_api::annotations::LABEL_RACK;
 use dynomite_api::contract::{PORT_CLIENT, PORT_PEER, PORT_PLAIN, PORT_SECURE, env};
-use dynomite_api::crd::IpFamilyPolicy;
+use dynomite_api::crd::{IpFamilyPolicy, ServiceType};
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -34,7 +34,12 @@ pub(crate) fn services(cluster: &Cluster) -> Vec<Service> {
 pub(super) fn everyone(cluster: &Cluster) -> Service {
     let declared = cluster.spec.service.clone().unwrap_or_default();
     let ranges = declared.load_balancer_source_ranges;
+    let mut ports = client_ports(cluster);
+    if hides_rest_port(cluster) {
+        ports.retain(|it| it.port != i32::from(PORT_PLAIN));
+    }
     let spec = ServiceSpec {
+        ports: Some(ports),
         type_: declared.type_.and_then(name_of),
         external_traffic_policy: declared.external_traffic_policy.and_then(name_of),
         load_balancer_class: declared.load_balancer_class,
@@ -51,6 +56,15 @@ pub(super) fn everyone(cluster: &Cluster) -> Service {
     metadata.labels = Some(labels);
     metadata.annotations = Some(declared.annotations).filter(|map| !map.is_empty());
     service(metadata, spec)
+}
+
+/// Whether the Service `<cluster>` leaves out the port with the topology and the metrics. It does if
+/// it leads into a closed ring from outside of Kubernetes.
+pub(crate) fn hides_rest_port(cluster: &Cluster) -> bool {
+    let type_ = cluster.spec.service.as_ref().and_then(|it| it.type_);
+    type_.is_some_and(|it| it != ServiceType::ClusterIp)
+        && cluster.access.needs_login()
+        && !cluster.facts.awaits_upgrade
 }
 
 /// Warns if the Services ask for both IP families while pods of an older release run. The engines

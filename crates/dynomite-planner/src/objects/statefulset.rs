@@ -130,7 +130,8 @@ impl Template {
     pub(crate) fn upgrade_awaits(&self, cluster: &Cluster) -> Option<String> {
         let fresh = Images::of_installation(cluster);
         let engine = cluster.spec.dynomite.image.is_none() && self.images.engine != fresh.engine;
-        let awaits = engine || self.images.sidecar != fresh.sidecar || self.held;
+        let is_old = self.images.sidecar != fresh.sidecar || !self.images.safe_defaults;
+        let awaits = engine || is_old || self.held;
         awaits.then(|| self.images.sidecar.clone())
     }
 }

@@ -67,10 +67,11 @@ fn reference_templates() -> Option<[PodTemplateSpec; 3]> {
     bare.spec.dynomite = EngineSpec::default();
     bare.spec.store = StoreSpec::default();
     bare.spec.backup = None;
+    bare.racks[0].zone = None;
     let images = Images::of_installation(&full);
     Some(
-        [full, memory, bare]
-            .map(|cluster| pod::template(&cluster, &cluster.racks[0], &images, &[])),
+        [&full, &memory, &bare]
+            .map(|cluster| pod::template(cluster, &cluster.racks[0], &images, &[])),
     )
 }
 
@@ -117,6 +118,7 @@ impl TemplateOrigin {
             images: &Images {
                 patient_probes: false,
                 repels_replicas_only: false,
+                safe_defaults: false,
                 ..images.clone()
             },
             engine_image: spec.dynomite.image.as_ref(),

@@ -10,6 +10,7 @@ use super::metadata::{self, labels};
 use super::{pairs, seal};
 use crate::observed::{Observed, store_kind};
 use crate::ring::Ring;
+use crate::ring::access::past;
 use crate::ring::hash_tag::{self, PLACEMENT_KEY};
 use crate::ring::provenance::PROVENANCE_KEY;
 use crate::ring::recreated_ring::ignores_old_record;
@@ -78,6 +79,7 @@ fn build(
     data.extend(last.map(|text| (LAST_SERVED_KEY.to_owned(), text)));
     let provenance = ring.tokens.provenance.clone();
     data.extend(provenance.map(|text| (PROVENANCE_KEY.to_owned(), text)));
+    data.extend(past::entry(cluster, &ring.access));
     let mut annotations = metadata::annotations();
     annotations.extend(store_kind::annotation(cluster));
     if let Some(since) = served_since {

@@ -92,7 +92,7 @@ pub(crate) const KEYS_ON_SEVERAL_NODES: &str = "KeysOnSeveralNodes";
 /// lists them.
 pub(crate) const UNSUPPORTED_COMMANDS: &str = "UnsupportedCommands";
 /// `FailoverSafe`: a failover can lose acknowledged writes, because `spec.consistency.write` is
-/// `DC_ONE`. Set it to `DC_QUORUM`, or accept the risk with the annotation in the message.
+/// `DC_ONE`. Remove that field, unless you have chosen the risk.
 pub(crate) const WRITES_AT_ONE: &str = "WritesAtOne";
 /// `RemotesKnown`: the nodes of every remote datacenter are reachable.
 pub(crate) const REACHED: &str = "Reached";

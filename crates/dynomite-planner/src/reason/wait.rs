@@ -10,6 +10,9 @@ pub(crate) const ACCESS_NOT_ENFORCED: &str = "AccessNotEnforced";
 /// A password or certificate is being rotated. During the overlap period, the ring accepts both the
 /// old and the new one.
 pub(crate) const ACCESS_OVERLAP: &str = "AccessOverlap";
+/// The ring serves nothing, because no default for its password and TLS is safe. Add the fields that
+/// the message names.
+pub(crate) const ACCESS_UNDECIDED: &str = "AccessUndecided";
 /// The operator cannot read a Secret or `ConfigMap` with passwords, users or certificates.
 pub(crate) const ACCESS_UNKNOWN: &str = "AccessUnknown";
 /// The pods are in Istio's ambient mesh, whose traffic the ring's network policy blocks.

@@ -324,7 +324,7 @@ mod tests {
         world.edit(|spec| spec.consistency.order = Some(WriteOrder::One));
         world.settle();
         assert_eq!(held(&world), [ONE; 3]);
-        world.edit(|spec| spec.recovery.afterwards = Afterwards::Ask);
+        world.edit(|spec| spec.recovery.afterwards = Some(Afterwards::Ask));
         world.settle();
         assert_eq!(
             held(&world),

@@ -60,7 +60,7 @@ mod tests {
             (1, ConsistencyLevel::DcOne, Ok(())),
         ] {
             let mut world = FakeCluster::settled(racks, 1);
-            world.edit(|spec| spec.consistency.write = level);
+            world.edit(|spec| spec.consistency.write = Some(level));
             assert_eq!(
                 verdict(&world, "ring-a-0"),
                 expected,

@@ -62,9 +62,9 @@ pub(super) fn check_consistency(spec: &DynomiteClusterSpec, found: &mut Vec<Viol
         ("spec.consistency.write", spec.consistency.write),
     ];
     for (field, level) in levels {
-        if level.required(3) > 1 && spec.racks.len() < 3 {
+        if let Some(level) = level.filter(|it| it.required(3) > 1 && spec.racks.len() == 2) {
             let message = format!(
-                "{} needs at least three racks, because with fewer one lost node fails every request of its token: add racks or use DC_ONE",
+                "{} needs three racks, because two racks have no majority after one failure: add a rack or use DC_ONE",
                 level.name()
             );
             push(found, field, message);

@@ -5,18 +5,19 @@ use std::fmt;
 
 use dynomite_api::Token;
 use dynomite_api::annotations::{
-    ANNOTATION_ACCEPT_DC_ONE, ANNOTATION_ACCEPT_LOSS, ANNOTATION_ACCEPT_MISSED_WRITES,
-    ANNOTATION_AUTOSCALER, ANNOTATION_BACKUP, ANNOTATION_CATALOG, ANNOTATION_CHECK_SIZE,
-    ANNOTATION_MAINTENANCE_UNTIL, ANNOTATION_NO_LEADERS_IN, ANNOTATION_RESTARTED_AT,
-    ANNOTATION_RESTORE, ANNOTATION_SKIP_CHECKS, ANNOTATION_UPDATE_IMAGES, FINALIZER,
+    ANNOTATION_ACCEPT_LOSS, ANNOTATION_ACCEPT_MISSED_WRITES, ANNOTATION_AUTOSCALER,
+    ANNOTATION_BACKUP, ANNOTATION_CATALOG, ANNOTATION_CHECK_SIZE, ANNOTATION_MAINTENANCE_UNTIL,
+    ANNOTATION_NO_LEADERS_IN, ANNOTATION_RESTARTED_AT, ANNOTATION_RESTORE, ANNOTATION_SKIP_CHECKS,
+    ANNOTATION_UPDATE_IMAGES, FINALIZER,
 };
 use dynomite_api::contract::{
-    ClusterRef, ConsistencyLevel, DatacenterId, EngineSettings, HealthSettings, NodePhase, Peer,
-    Persistence, ReadWriteConsistency, StoreSettings,
+    ClusterRef, ConsistencyLevel, DatacenterId, EngineSettings, HealthSettings, HomeRole,
+    NodePhase, Peer, Persistence, ReadWriteConsistency, StoreSettings,
 };
 use dynomite_api::crd::{
-    AccessStatus, Afterwards, DynomiteCluster, DynomiteClusterSpec, HomeStatus, RackSpec,
-    RefreshStatus, RestoreWindow, StorageMedium, StorageSpec,
+    AccessStatus, Afterwards, Durability, DynomiteCluster, DynomiteClusterSpec,
+    DynomiteClusterStatus, EffectiveStatus, HomeSpec, HomeStatus, RackSpec, RefreshStatus,
+    ResolvedAccess, RestoreWindow, RingFacts, StorageMedium, StorageSpec,
 };
 use dynomite_protocol::store::Ability;
 use jiff::Timestamp;
@@ -66,9 +67,6 @@ pub struct Cluster {
     /// A value of `nodesPerRack` for which an administrator has requested a dry run of a rescale,
     /// by annotation.
     pub size_to_check: Option<u8>,
-    /// The value of the annotation with which an administrator accepts that a failover at `DC_ONE`
-    /// can lose writes.
-    pub dc_one_acceptance: Option<String>,
     /// The end of a maintenance window that an administrator has opened, by annotation.
     pub(crate) maintenance_until: Option<String>,
     /// The name of a backup that an administrator has requested, by annotation.
@@ -103,6 +101,8 @@ pub struct Cluster {
     /// The token of each node, by node name. From the status.
     pub status_tokens: BTreeMap<String, Token>,
     pub status_access: Option<AccessStatus>,
+    /// The durability that the ring has by default, from the status. `None` if the spec sets it.
+    pub(crate) status_durability: Option<Durability>,
     pub(crate) status_home: Option<HomeStatus>,
     pub(crate) status_windows: Vec<RestoreWindow>,
     /// When the archived write log was last replayed successfully. From the status.
@@ -122,6 +122,13 @@ pub struct Cluster {
     /// The nodes of other datacenters, as the spec lists them in `seeds`.
     pub remote_peers: Vec<Peer>,
     pub remotes: Vec<Remote>,
+    /// What the defaults depend on besides the spec. [`Self::given`] completes these facts.
+    pub(crate) facts: RingFacts,
+    /// The consistency levels, the durability and the recovery, with their defaults.
+    pub(crate) effective: EffectiveStatus,
+    /// The password and TLS, with their defaults. Read these in place of `spec.access` and
+    /// `spec.tls`.
+    pub(crate) access: ResolvedAccess,
     /// The consistency levels for reads and writes.
     pub consistency: ReadWriteConsistency,
     pub engine: EngineSettings,
@@ -174,7 +181,8 @@ impl fmt::Display for Violations {
 impl std::error::Error for Violations {}
 
 impl Cluster {
-    /// Validates a resource. On failure, returns all errors and not just the first.
+    /// Validates a resource. On failure, returns all errors and not just the first. Call
+    /// [`Self::given`] before planning, because some defaults depend on the observed state.
     ///
     /// The schema rejects most of these errors at admission, but a resource may have been admitted
     /// under an older schema.
@@ -197,13 +205,25 @@ impl Cluster {
 
     /// Whether the ring acknowledges a write only when a majority has it on disk.
     pub fn is_durable(&self) -> bool {
-        self.spec.is_durable()
+        self.effective.durability == Durability::Disk
     }
 
     /// Whether the ring stops waiting for a missing replica after `spec.recovery.waitSeconds`, and
     /// accepts the loss of its writes.
     pub(crate) fn gives_up_by_timer(&self) -> bool {
-        self.spec.recovery.afterwards == Afterwards::Serve && !self.is_durable()
+        self.effective.afterwards == Afterwards::Serve
+    }
+
+    /// Resolves the defaults again, for a ring with these facts.
+    pub(crate) fn with_facts(mut self, facts: RingFacts) -> Self {
+        self.access = self.spec.resolved_access(&facts);
+        let earlier = std::mem::replace(&mut self.effective, self.spec.effective(&facts));
+        if (earlier.durability, earlier.syncs) != (self.effective.durability, self.effective.syncs)
+        {
+            let (spec, store) = (&self.spec, &mut self.store);
+            self.faults = settings::resolve(spec, &self.effective, &self.defaults, store);
+        }
+        Self { facts, ..self }
     }
 
     fn resolve(
@@ -225,14 +245,10 @@ impl Cluster {
         let refresh = spec.refresh.clone().filter(|_| left_out.is_empty());
         let extension = PodExtension::of(&id.name, spec, &mut left_out);
         let mut store = store_settings(spec, found);
-        let faults = settings::faults(spec, &store, defaults);
-        store.settings = settings::without(&faults, "store.settings", &store.settings);
-        if spec.is_durable() {
-            let syncs = store.kind.sync_settings().iter();
-            store
-                .settings
-                .extend(syncs.map(|&(name, value)| (name.to_owned(), value.to_owned())));
-        }
+        let status = resource.status.as_ref();
+        let facts = facts_in(spec, status);
+        let effective = spec.effective(&facts);
+        let faults = settings::resolve(spec, &effective, defaults, &mut store);
         let engine = &spec.dynomite.settings.texts();
         let mut remote_peers = seeds(spec, found, &mut left_out);
         if quantity::parse(&spec.storage.size.0).is_none_or(|size| size <= 0) {
@@ -242,7 +258,6 @@ impl Cluster {
                 "must be a quantity above zero, such as 10Gi",
             );
         }
-        let status = resource.status.as_ref();
         let remotes = datacenters::remotes(spec, status, |i, why| {
             // The `describe` URL is invalid. Keep the remote datacenter's last known nodes, so that
             // replication to them continues.
@@ -279,7 +294,6 @@ impl Cluster {
                 .and_then(|text| text.parse().ok()),
             accepted_missed_writes: annotation(ANNOTATION_ACCEPT_MISSED_WRITES)
                 .and_then(|it| it.parse().ok()),
-            dc_one_acceptance: annotation(ANNOTATION_ACCEPT_DC_ONE),
             size_to_check: annotation(ANNOTATION_CHECK_SIZE).and_then(|it| it.parse().ok()),
             maintenance_until: annotation(ANNOTATION_MAINTENANCE_UNTIL),
             backup_asked: request(ANNOTATION_BACKUP),
@@ -291,6 +305,8 @@ impl Cluster {
             annotation_keys: resource.annotations().keys().cloned().collect(),
             annotations_digest: digest(&meta.annotations),
             status_access: status.and_then(|s| s.access.clone()),
+            status_durability: (status.and_then(|s| Some(s.effective.as_ref()?.durability)))
+                .filter(|_| spec.consistency.durability.is_none()),
             schedules_heeded: backup()
                 .flat_map(|backup| &backup.schedules)
                 .map(|schedule| (schedule.name.clone(), schedule.last.0))
@@ -316,9 +332,12 @@ impl Cluster {
             remote_peers,
             remotes,
             consistency: ReadWriteConsistency {
-                read: spec.consistency.read,
-                write: spec.consistency.write,
+                read: effective.read,
+                write: effective.write,
             },
+            effective,
+            access: spec.resolved_access(&facts),
+            facts,
             engine: EngineSettings {
                 timeout_ms: spec.dynomite.timeout_milliseconds,
                 settings: settings::without(&faults, "dynomite.settings", engine),
@@ -446,6 +465,20 @@ impl Cluster {
     }
 }
 
+/// The facts for the defaults that a ring's status shows.
+fn facts_in(spec: &DynomiteClusterSpec, status: Option<&DynomiteClusterStatus>) -> RingFacts {
+    let in_force = status.and_then(|it| it.home.as_ref());
+    let is_deposed = |(in_force, declared): (&HomeStatus, &HomeSpec)| {
+        in_force.role == HomeRole::Following && in_force.epoch > declared.epoch
+    };
+    let effective = status.and_then(|it| it.effective.as_ref());
+    RingFacts {
+        is_deposed: in_force.zip(spec.home.as_ref()).is_some_and(is_deposed),
+        has_netflix_engine: effective.is_some_and(|it| it.netflix_engine),
+        ..RingFacts::default()
+    }
+}
+
 impl From<&RackSpec> for DeclaredRack {
     fn from(spec: &RackSpec) -> Self {
         Self {
@@ -517,11 +550,12 @@ mod tests {
         bad.spec.racks[0].name = "nodes".to_owned();
         bad.spec.racks[1].name = "x".repeat(60);
         bad.spec.racks[1].tokens = Some(vec![Token(5), Token(5), Token(6)]);
-        bad.spec.consistency.write = ConsistencyLevel::DcQuorum;
+        bad.spec.consistency.write = Some(ConsistencyLevel::DcQuorum);
         bad.spec.store.persistence = Some(Persistence::Aof);
         bad.spec.storage.medium = StorageMedium::None;
         bad.spec.remote_datacenters = vec![RemoteDatacenter {
             link_secret: None,
+            accept_missed_writes: true,
             name: "dc1".to_owned(),
             describe: None,
             seeds: vec!["host:8101:r:dc2:1".to_owned()],

@@ -3,8 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use dynomite_api::crd::{ClientTlsMode, TlsSpec};
-use dynomite_protocol::store::Ability;
+use dynomite_api::crd::{ClientTlsMode, PeerTlsMode, ResolvedAccess, TlsSpec};
 
 use super::cluster::Cluster;
 
@@ -42,8 +41,24 @@ impl std::fmt::Display for SourceName {
 }
 
 impl Cluster {
+    /// Whether the nodes need any access settings.
     pub fn has_access(&self) -> bool {
-        self.spec.access.is_some() || self.spec.tls.is_some()
+        self.access.peers() == PeerTlsMode::Required || !self.credential_sources().is_empty()
+    }
+
+    /// Whether applications need a password or a CA from the ring.
+    pub(crate) fn has_credentials(&self) -> bool {
+        self.access.has_password() || self.client_tls().is_some()
+    }
+
+    /// Why the ring must not serve until its spec says more about access, and what to add.
+    pub(crate) fn undecided_access(&self) -> Option<String> {
+        self.spec.undecided_access(&self.facts)
+    }
+
+    /// Whether the spec itself sets `tls.peers`.
+    pub(crate) fn chooses_peer_tls(&self) -> bool {
+        self.spec.tls.as_ref().is_some_and(|it| it.peers.is_some())
     }
 
     pub fn has_gateway(&self) -> bool {
@@ -64,18 +79,14 @@ impl Cluster {
 
     /// `spec.tls`, if clients may speak TLS.
     pub(crate) fn client_tls(&self) -> Option<&TlsSpec> {
-        let tls = self.spec.tls.as_ref();
-        tls.filter(|tls| tls.clients != ClientTlsMode::Disabled)
+        (self.access.clients() != ClientTlsMode::Disabled).then_some(&self.access.tls)
     }
 
     /// The Secret with the default user's password, if the ring should have a password.
     pub(crate) fn password_source(&self) -> Option<SourceName> {
-        let given = self.spec.access.as_ref()?.password_secret.clone();
-        let name = given.unwrap_or_else(|| self.password_secret());
-        self.store
-            .kind
-            .has(Ability::Passwords)
-            .then(|| SourceName::secret(name))
+        let given = self.access.access.password_secret.clone();
+        let name = || SourceName::secret(given.unwrap_or_else(|| self.password_secret()));
+        self.access.has_password().then(name)
     }
 
     /// The Secret with the certificate that clients see, if the ring should offer TLS.
@@ -90,7 +101,7 @@ impl Cluster {
 
     /// The Secrets and `ConfigMap`s with ACL files, each with the key of its file.
     pub(crate) fn user_sources(&self) -> impl Iterator<Item = (SourceName, &str)> {
-        let files = self.spec.access.iter().flat_map(|access| &access.users);
+        let files = self.access.access.users.iter();
         files.map(|file| {
             let name = match (&file.secret, &file.config_map) {
                 (Some(name), _) => SourceName::secret(name),
@@ -143,19 +154,16 @@ impl Cluster {
         let mut names: BTreeSet<_> = self.user_sources().map(|(name, _)| name).collect();
         names.extend(self.password_source());
         names.extend(self.certificate_source());
-        if let Some(access) = &self.spec.access {
-            let tokens = [
-                &access.metrics_token_secret,
-                &access.description_token_secret,
-            ];
-            names.extend(tokens.into_iter().flatten().map(SourceName::secret));
-        }
-        if let Some(tls) = &self.spec.tls {
-            let of_clients = tls.client_certificates.iter().map(|it| &it.ca_secret);
-            let netflix = tls.netflix.iter().map(|it| &it.key_secret);
-            let all = of_clients.chain(netflix).chain(&tls.peer_ca_secrets);
-            names.extend(all.map(SourceName::secret));
-        }
+        let ResolvedAccess { access, tls } = &self.access;
+        let tokens = [
+            &access.metrics_token_secret,
+            &access.description_token_secret,
+        ];
+        let of_clients = tls.client_certificates.iter().map(|it| &it.ca_secret);
+        let netflix = tls.netflix.iter().map(|it| &it.key_secret);
+        let all = tokens.into_iter().flatten().chain(of_clients);
+        let all = all.chain(netflix).chain(&tls.peer_ca_secrets);
+        names.extend(all.map(SourceName::secret));
         names
     }
 }

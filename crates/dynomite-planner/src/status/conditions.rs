@@ -1,6 +1,5 @@
 //! Decides the value, the reason and the message of each of a cluster's conditions.
 
-use dynomite_api::annotations::ANNOTATION_ACCEPT_DC_ONE;
 use dynomite_api::contract::ConsistencyLevel;
 use dynomite_api::crd::{ConditionType, condition, set_condition};
 use jiff::Timestamp;
@@ -58,21 +57,14 @@ fn unknown(reason: &str, message: impl Into<String>) -> ConditionValue {
     ConditionValue::new(None, reason, message)
 }
 
-/// The condition `FailoverSafe`, which warns that a failover can lose writes. It is present while a
-/// ring has enough racks for a quorum, but writes at `DC_ONE`. The Helm chart's
-/// `files/warnings.yaml` has the same rule.
+/// The condition `FailoverSafe`, which says that a failover can lose writes. It is present while a
+/// ring has enough racks for a quorum, but writes at `DC_ONE`.
 pub(super) fn risk_of_failover(cluster: &Cluster) -> Option<ConditionValue> {
-    let is_at_risk = cluster.spec.consistency.write == ConsistencyLevel::DcOne
+    let is_at_risk = cluster.consistency.write == ConsistencyLevel::DcOne
         && cluster.spec.racks.len() >= 3
-        && !cluster.store.kind.is_cache()
-        && cluster.dc_one_acceptance.as_deref() != Some("true");
-    is_at_risk.then(|| {
-        let command = cluster.annotate_command(ANNOTATION_ACCEPT_DC_ONE, "true");
-        let message = format!(
-            "a failover can lose acknowledged writes, because spec.consistency.write is DC_ONE, which is the default: set it to DC_QUORUM, or accept that: {command}"
-        );
-        no(reason::WRITES_AT_ONE, message)
-    })
+        && !cluster.store.kind.is_cache();
+    let message = "a failover can lose acknowledged writes, because spec.consistency.write is DC_ONE: remove that field, unless you have chosen the risk";
+    is_at_risk.then(|| no(reason::WRITES_AT_ONE, message))
 }
 
 impl StatusInput<'_> {

@@ -113,6 +113,7 @@ pub fn status(
         ranges: view.ranges(),
         endpoint: Some(format!("{}:{PORT_CLIENT}", cluster.client_host())),
         binding: access::condition::binding(cluster, observed),
+        effective: Some(cluster.effective.clone()),
         access: access::condition::access(cluster, observed, &ring),
         served_since: ring.served_since.map(Time),
         volume_size: volume_size::reached(

@@ -2,7 +2,6 @@
 //! administrator can do.
 
 use dynomite_api::Token;
-use dynomite_api::crd::Afterwards;
 use jiff::{SignedDuration, Timestamp};
 
 use super::StatusInput;
@@ -208,13 +207,10 @@ impl<'a> StatusInput<'a> {
                 self.command_to_end_wait()
             )
         };
-        match cluster.spec.recovery.afterwards {
-            Afterwards::Serve if is_early || cluster.gives_up_by_timer() => {
-                Notice::waits(reason::AWAITING_ADMISSION, message)
-            }
-            Afterwards::Serve | Afterwards::Ask => {
-                Notice::asks_person(reason::AWAITING_ADMISSION, message)
-            }
+        if is_early || cluster.gives_up_by_timer() {
+            Notice::waits(reason::AWAITING_ADMISSION, message)
+        } else {
+            Notice::asks_person(reason::AWAITING_ADMISSION, message)
         }
     }
 

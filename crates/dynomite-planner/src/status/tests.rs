@@ -168,7 +168,7 @@ fn a_token_that_takes_no_writes_is_not_available() {
         ),
     ] {
         let mut world = FakeCluster::settled(3, 1);
-        world.edit(|spec| spec.consistency.write = level);
+        world.edit(|spec| spec.consistency.write = Some(level));
         if let Some(down) = down {
             world.kill(down);
         }
@@ -196,7 +196,7 @@ fn in_one_order_only_the_leaders_store_can_refuse_writes() {
         (&["ring-b-0", "ring-c-0"], pair("True", "EveryTokenServed")),
     ] {
         let mut world = FakeCluster::settled(3, 1);
-        world.edit(|spec| spec.consistency.write = ConsistencyLevel::DcQuorum);
+        world.edit(|spec| spec.consistency.write = Some(ConsistencyLevel::DcQuorum));
         let leader = world.lives.get_mut("ring-a-0").expect("it lives");
         leader.order.role = dynomite_api::contract::OrderRole::Leader;
         world.tick();
@@ -427,7 +427,7 @@ fn replicas_are_not_called_in_sync_while_that_is_in_doubt() {
     world.tick();
     world.edit(|spec| {
         spec.racks.pop();
-        spec.consistency = dynomite_api::crd::ConsistencySpec::default();
+        spec.consistency = crate::fake_cluster::at_one();
     });
     let level = says(&published(&mut world), ConditionType::ReplicasLevel);
     assert_eq!(level, pair("Unknown", "NodeUnknown"));
@@ -469,21 +469,13 @@ fn replicas_in_sync_speak_of_their_own_datacenter_only() {
 }
 
 #[test]
-fn three_racks_at_dc_one_have_a_notice_until_a_person_accepts_that() {
-    use dynomite_api::annotations::ANNOTATION_ACCEPT_DC_ONE;
+fn three_racks_at_dc_one_have_a_notice() {
     use dynomite_api::contract::ConsistencyLevel::{DcOne, DcQuorum};
 
-    for (racks, write, acceptance, is_told) in [
-        (3, DcOne, "", true),
-        (3, DcOne, "true", false),
-        (3, DcQuorum, "", false),
-        (2, DcOne, "", false),
-    ] {
+    for (racks, write, is_told) in [(3, DcOne, true), (3, DcQuorum, false), (2, DcOne, false)] {
         let mut world = FakeCluster::settled(racks, 1);
-        world.edit(|spec| spec.consistency.write = write);
+        world.edit(|spec| spec.consistency.write = Some(write));
         world.settle();
-        let annotation = (ANNOTATION_ACCEPT_DC_ONE.to_owned(), acceptance.to_owned());
-        world.resource.metadata.annotations = Some([annotation].into());
         world.pass();
         let status = world.resource.status.as_ref().expect("a status");
         let notice = dynomite_api::crd::condition(&status.conditions, ConditionType::FailoverSafe);

@@ -13,6 +13,7 @@
 
 mod backup;
 mod comparison;
+mod facts;
 pub(crate) mod history;
 mod node_documents;
 pub(crate) mod orphans;

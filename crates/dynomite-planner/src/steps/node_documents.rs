@@ -535,7 +535,7 @@ mod tests {
     #[test]
     fn an_older_view_takes_no_rack_away_and_changes_no_template() {
         let mut world = FakeCluster::settled(3, 1);
-        world.edit(|spec| spec.consistency = dynomite_api::crd::ConsistencySpec::default());
+        world.edit(|spec| spec.consistency = crate::fake_cluster::at_one());
         world.edit(|spec| drop(spec.racks.pop()));
         let older = world.resource.clone();
         world.resource.spec.racks = fake_cluster::resource(3, 1).spec.racks;

@@ -72,9 +72,14 @@ fn report_of<'w>(world: &'w mut FakeCluster, node: &str) -> &'w mut NodeReport {
 
 #[test]
 fn a_contrary_field_is_refused_with_its_reason() {
-    let home = json!({"datacenter": "dc1", "epoch": 1, "localWrites": true});
+    let home = json!({"datacenter": "dc2", "epoch": 1, "localWrites": true});
     for (field, value, words) in [
-        ("consistency", json!({}), "needs quorum writes"),
+        (
+            "consistency",
+            json!({"write": "DC_ONE"}),
+            "needs quorum writes",
+        ),
+        ("racks", json!([{"name": "a"}]), "three racks"),
         (
             "consistency",
             json!({"write": "DC_QUORUM", "order": "Classical"}),
@@ -89,6 +94,9 @@ fn a_contrary_field_is_refused_with_its_reason() {
         let mut ring = resource(3, 1);
         let mut spec = json!(ring.spec);
         spec[field] = value;
+        if field == "home" {
+            spec["remoteDatacenters"] = json!([{"name": "dc2", "linkSecret": "link"}]);
+        }
         ring.spec = serde_json::from_value(spec).expect("a spec");
         assert_eq!(Cluster::new(&ring, &defaults()).err(), None);
         ring.spec.consistency.durability = Some(Durability::Disk);

@@ -235,10 +235,9 @@ fn comes(world: &FakeCluster, spec: DynomiteClusterSpec) -> Option<Comes> {
 
 /// Creates every object that a spec refers to, each with unique content that is valid for any use.
 fn put_sources(world: &mut FakeCluster, spec: DynomiteClusterSpec) {
-    let cluster = Cluster {
-        spec,
-        ..world.cluster()
-    };
+    let mut resource = world.resource.clone();
+    resource.spec = spec;
+    let cluster = Cluster::new(&resource, &world.defaults).expect("a valid example");
     let is_given = |it: &SourceName| {
         !it.name.starts_with("ring-") || *it == SourceName::secret("ring-issued-tls")
     };

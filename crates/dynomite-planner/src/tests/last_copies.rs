@@ -6,8 +6,8 @@ use dynomite_api::contract::{
     CompareReport, CompareTally, ConsistencyLevel, NodeReport, OrderFacts, OrderPosition,
     OrderRole, Persistence, Source,
 };
+use dynomite_api::crd::Afterwards;
 use dynomite_api::crd::LossReason::{WritesDropped, WritesPossiblyLost};
-use dynomite_api::crd::{Afterwards, ConsistencySpec};
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
@@ -91,7 +91,7 @@ fn disrupts(world: &mut FakeCluster, each: impl Fn(&mut FakeCluster)) -> bool {
 fn keep_only_a(world: &mut FakeCluster) {
     world.edit(|spec| {
         spec.racks.truncate(1);
-        spec.consistency = ConsistencySpec::default();
+        spec.consistency = crate::fake_cluster::at_one();
     });
 }
 
@@ -209,7 +209,7 @@ fn the_wait_for_a_silent_node_ends_with_a_record_unless_a_person_decides() {
         (Afterwards::Ask, vec![]),
     ] {
         let mut world = beside_a_silent_leader(|it| it.unheard_seconds = Some(300));
-        world.edit(|spec| spec.recovery.afterwards = afterwards);
+        world.edit(|spec| spec.recovery.afterwards = Some(afterwards));
         assert_eq!(disrupts(&mut world, |_| ()), !losses.is_empty());
         assert_eq!(world.losses(), losses);
     }
@@ -252,7 +252,7 @@ fn the_others_are_compared_without_a_leaving_node_that_stays_away() {
         world.slow.push(B.to_owned());
         world.kill(B);
         world.tick();
-        world.edit(|spec| spec.recovery.afterwards = afterwards);
+        world.edit(|spec| spec.recovery.afterwards = Some(afterwards));
         keep_only_a(&mut world);
         assert!(!disrupts(&mut world, |_| ()));
         assert_eq!(compared(&world), [""; 0]);
@@ -369,7 +369,7 @@ fn a_partial_copy_is_compared_with_a_record_and_then_renewed() {
 #[test]
 fn a_ring_that_asks_gives_up_no_write_of_a_majority() {
     let mut world = scattered();
-    world.edit(|spec| spec.recovery.afterwards = Afterwards::Ask);
+    world.edit(|spec| spec.recovery.afterwards = Some(Afterwards::Ask));
     for _ in 0..10 {
         assert!(!disrupts(&mut world, |_| ()));
         world.ends_comparison(A, CompareTally::default(), Some("ReplicaAway"));
@@ -377,7 +377,7 @@ fn a_ring_that_asks_gives_up_no_write_of_a_majority() {
     }
     world.edit(|spec| spec.compare.repair = false);
     assert!(!disrupts(&mut world, |_| ()));
-    world.edit(|spec| spec.recovery.afterwards = Afterwards::Serve);
+    world.edit(|spec| spec.recovery.afterwards = Some(Afterwards::Serve));
     assert!(disrupts(&mut world, |_| ()));
     assert_eq!(world.losses(), [(WritesDropped, 1)]);
 }
@@ -389,7 +389,7 @@ fn a_comparison_that_outvotes_writes_at_dc_one_leaves_a_record() {
         (ConsistencyLevel::DcQuorum, vec![]),
     ] {
         let mut world = scattered();
-        world.edit(|spec| spec.consistency.write = level);
+        world.edit(|spec| spec.consistency.write = Some(level));
         for (node, missing) in [(A, &[(1, 5)][..]), (B, &[(1, 5)]), (C, &[])] {
             receives(&mut world, node, "alone", source(5, missing, None));
         }

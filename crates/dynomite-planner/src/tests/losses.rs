@@ -3,7 +3,7 @@
 
 use dynomite_api::contract::OrderFacts;
 use dynomite_api::crd::LossReason::{WritesConflicted, WritesDropped};
-use dynomite_api::crd::{Afterwards, ConsistencySpec, RackStatus, SharedPlace};
+use dynomite_api::crd::{Afterwards, RackStatus, SharedPlace};
 use dynomite_protocol::order::{LoneWrites, Loss, LossCause};
 
 use crate::fake_cluster::FakeCluster;
@@ -18,7 +18,7 @@ fn change(world: &mut FakeCluster, node: &str, edit: impl Fn(&mut OrderFacts)) {
 
 fn with_lone_writes(unheard_seconds: u64) -> FakeCluster {
     let mut world = FakeCluster::settled(3, 1);
-    world.edit(|spec| spec.consistency = ConsistencySpec::default());
+    world.edit(|spec| spec.consistency = crate::fake_cluster::at_one());
     world.settle();
     change(&mut world, "ring-c-0", |it| {
         it.unheard_seconds = Some(unheard_seconds);
@@ -59,7 +59,7 @@ fn a_rack_with_lone_writes_is_removed_after_the_wait_with_a_record() {
 #[test]
 fn a_ring_that_asks_waits_for_lone_writes_without_a_limit() {
     let mut world = with_lone_writes(100_000);
-    world.edit(|spec| spec.recovery.afterwards = Afterwards::Ask);
+    world.edit(|spec| spec.recovery.afterwards = Some(Afterwards::Ask));
     world.edit(|spec| drop(spec.racks.pop()));
     (0..12).for_each(|_| drop(world.pass()));
     assert_eq!(world.observed.stateful_sets.len(), 3);

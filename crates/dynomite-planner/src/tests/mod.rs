@@ -2,6 +2,7 @@
 
 mod causes;
 mod change_chains;
+mod defaults;
 mod durability;
 mod every_field;
 mod invariants;

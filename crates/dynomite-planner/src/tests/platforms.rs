@@ -4,7 +4,7 @@ use dynomite_api::annotations::{
     ANNOTATION_TEMPLATE, ANNOTATION_TOKEN, ANNOTATION_UPDATE_IMAGES, LABEL_INSTANCE, LABEL_RACK,
 };
 use dynomite_api::contract::Persistence;
-use dynomite_api::crd::{ConsistencySpec, DynomiteBackup, StorageMedium};
+use dynomite_api::crd::{DynomiteBackup, StorageMedium};
 use jiff::SignedDuration;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
@@ -197,7 +197,7 @@ fn a_budget_counts_a_removed_rack_until_it_is_gone() {
         world.tick();
         world.edit(|spec| {
             spec.racks.truncate(stay);
-            spec.consistency = ConsistencySpec::default();
+            spec.consistency = crate::fake_cluster::at_one();
         });
         world.pass();
         assert_eq!(budget(&world)["minAvailable"], 3, "four pods match");

@@ -123,7 +123,8 @@ impl CatchUp<'_> {
         let answers = asked.join_all().await;
         let answers: Vec<_> = answers.into_iter().flatten().collect();
         let (have, all) = (answers.len() + 1, others + 1);
-        if have > all / 2 {
+        // Of two replicas, each has every write that a majority has.
+        if have > all / 2 || all == 2 {
             let here = (
                 own.name.clone(),
                 engine_rest::read_received(self.admin).await?,

@@ -259,7 +259,7 @@ impl World {
         };
         match resource.spec.consistency.write {
             _ if !is_steady || self.config.durable && claims.any(is_lost) => 0,
-            ConsistencyLevel::DcOne if declared.len() == 2 => 1,
+            Some(ConsistencyLevel::DcOne) if declared.len() == 2 => 1,
             _ => (declared.len() - 1) / 2,
         }
     }

@@ -20,6 +20,7 @@ use dynomite_api::Token;
 use dynomite_api::annotations::{ANNOTATION_REPLACE, ANNOTATION_SERVED_SINCE};
 use dynomite_api::contract::{NodeDesired, SettingsByName};
 use dynomite_api::crd::DynomiteCluster;
+use dynomite_api::crd::RingFacts;
 use dynomite_lifecycle::ProcessName;
 use dynomite_planner::{Action, Cluster, ObjectKind, Observed, Plan, Ring};
 use jiff::Timestamp;
@@ -179,7 +180,10 @@ impl World {
             }
         }
         let spec = &self.server.resource.spec;
-        let required = spec.consistency.write.required(spec.racks.len());
+        let required = spec
+            .effective(&RingFacts::default())
+            .write
+            .required(spec.racks.len());
         for (token, count) in &ready {
             if *count >= required {
                 self.oracle.served.insert(*token);

@@ -210,9 +210,9 @@ fn old_volume(world: &mut World, roles: Roles) -> Result<(), String> {
     world.recovers(None)
 }
 
-/// Removes `durability: Disk` and sets it again while the ring serves.
+/// Sets `durability: Memory` and removes it again while the ring serves.
 fn switch(world: &mut World, _: Roles) -> Result<(), String> {
-    world.edit(|spec| spec.consistency.durability = None);
+    world.edit(|spec| spec.consistency.durability = Some(Durability::Memory));
     world.steps(1000)?;
     world.settle()?;
     let syncs = world
@@ -220,7 +220,7 @@ fn switch(world: &mut World, _: Roles) -> Result<(), String> {
         .any(|it| it.syncs() || it.facts().counts_on_disk);
     check(!syncs, || "a store still syncs".to_owned())?;
     let (pods, first) = (world.pod_uids(), world.ring.operations.len());
-    world.edit(|spec| spec.consistency.durability = Some(Durability::Disk));
+    world.edit(|spec| spec.consistency.durability = None);
     let roles = world.cast()?;
     let last = world.ring.operations.len();
     world.steps(1000)?;

@@ -226,7 +226,7 @@ impl World {
             zone: Some(format!("zone-{letter}")),
             ..RackSpec::default()
         });
-        let quorum = self.config.quorum && letters.len() >= RACKS.len();
+        let quorum = self.config.quorum && letters.len() != 2;
         let level = if quorum {
             ConsistencyLevel::DcQuorum
         } else {
@@ -238,7 +238,7 @@ impl World {
         }
         self.edit(|spec| {
             spec.racks = racks;
-            (spec.consistency.read, spec.consistency.write) = (level, level);
+            (spec.consistency.read, spec.consistency.write) = (Some(level), Some(level));
         });
         self.say(format!("the racks are {letters:?}"));
     }

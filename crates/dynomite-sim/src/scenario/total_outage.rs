@@ -43,9 +43,8 @@ impl World {
         match waits.find(|wait| wait.stalls()) {
             Some(wait) => Err(format!("a person is asked: {}", wait.message())),
             None if self.config.write_every == 0 => Ok(()),
-            // Allow some time, because a leader that has resumed from its files waits for one
-            // request timeout before it executes writes.
-            None => self.until("writes succeed", 10_000, |world| {
+            // Allow the client some time for its next write, but less than a request timeout.
+            None => self.until("writes succeed", 2000, |world| {
                 world.oracle.experience.is_served()
             }),
         }

@@ -393,6 +393,7 @@ async fn link(
                 describe: None,
                 seeds: Vec::new(),
                 link_secret: None,
+                accept_missed_writes: false,
             });
             remotes.len() - 1
         });

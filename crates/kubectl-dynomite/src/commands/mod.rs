@@ -12,6 +12,7 @@ mod logs;
 mod obstacles;
 mod pods;
 mod promotion;
+mod release_patches;
 mod report;
 mod restore;
 mod size;
@@ -32,7 +33,10 @@ use crate::page;
 use crate::ring::Ring;
 
 pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
-    if let Command::Version { .. } = arguments.command {
+    if let Command::Version {
+        downgrade: false, ..
+    } = arguments.command
+    {
         version::show_own()?;
     }
     let api = Kubernetes::connect(arguments.connection).await?;
@@ -115,6 +119,9 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
             ..
         } => size::scale(ring, nodes, allow_separate_keys, waiting).await,
         Command::Obstacles { .. } => obstacles::show(ring).await,
+        Command::Version {
+            downgrade: true, ..
+        } => release_patches::show_downgrade(ring).await,
         Command::Version { .. } => version::show(ring).await,
         Command::Restart { waiting, .. } => pods::restart(ring, waiting).await,
         Command::Replace {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 
+use super::release_patches;
 use crate::ring::Ring;
 use crate::{output, scrape};
 
@@ -78,6 +79,11 @@ pub(super) async fn show(ring: &Ring) -> Result<()> {
             "Upgrade",
             "not all nodes have the operator's version: `kubectl dynomite status` shows what their roll waits for",
         )?;
+    }
+    if approval.is_none() && status.effective.is_some() {
+        for text in release_patches::after_upgrade(ring) {
+            line("Defaults", &text)?;
+        }
     }
     if numbers(OWN) < numbers(operator) {
         line(

@@ -7,6 +7,7 @@ mod connection;
 mod kubelet;
 mod links;
 mod point_in_time;
+mod release_patches;
 mod server;
 mod tls;
 mod views;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::Ordering;
@@ -27,10 +27,16 @@ const IDLE_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Parser)]
 enum Command {
-    /// Writes and reads until standard input closes, and never retries. The file `secret` holds the
+    /// Writes and reads until standard input closes, and retries no error reply. The file `secret` holds the
     /// credentials from the ring's Secret for applications, as JSON. It may change while the
     /// program runs.
-    Follow { secret: PathBuf, prefix: String },
+    Follow {
+        secret: PathBuf,
+        prefix: String,
+        /// Repeats a write once over a new connection, if a stopping pod has closed the old one.
+        #[arg(long)]
+        reconnects: bool,
+    },
     /// Sends each message of a JSON file over a connection of its own, and prints the whole reply
     /// or the error.
     Ask { messages: PathBuf },
@@ -40,8 +46,15 @@ fn main() -> Result<()> {
     let command = Command::parse();
     println!("started");
     match command {
-        Command::Follow { secret, prefix } => {
-            println!("{}", serde_json::to_string(&follow(&secret, &prefix))?);
+        Command::Follow {
+            secret,
+            prefix,
+            reconnects,
+        } => {
+            println!(
+                "{}",
+                serde_json::to_string(&follow(&secret, &prefix, reconnects))?
+            );
         }
         Command::Ask { messages } => {
             let messages: Vec<(Dial, String)> = serde_json::from_slice(&fs::read(messages)?)?;
@@ -76,7 +89,7 @@ fn ask(dial: &Dial, message: &str) -> String {
     }
 }
 
-fn follow(secret: &Path, prefix: &str) -> Tally {
+fn follow(secret: &Path, prefix: &str, reconnects: bool) -> Tally {
     let (stop, tally) = (until_input_ends(1800), Mutex::new(Tally::default()));
     thread::scope(|scope| {
         for writes in WRITES_PER_CONNECTION {
@@ -85,8 +98,12 @@ fn follow(secret: &Path, prefix: &str) -> Tally {
                 let mut application = Application::default();
                 for number in (1_u64..).take_while(|_| !stop.load(Ordering::Relaxed)) {
                     let key = format!("{prefix}-key-{writes}-{}", number % 50);
-                    let outcome =
-                        application.write(secret, &key, &format!("{prefix}-value-{number}"));
+                    let value = format!("{prefix}-value-{number}");
+                    let mut outcome = application.write(secret, &key, &value);
+                    if reconnects && outcome.as_ref().is_err_and(anyhow::Error::is::<io::Error>) {
+                        application = Application::default();
+                        outcome = application.write(secret, &key, &value);
+                    }
                     if outcome.is_err() || number % writes == 0 {
                         application = Application::default();
                     }
@@ -143,7 +160,9 @@ impl Application {
             .write_all(format!("{request}\r\n").as_bytes())?;
         for wanted in answer.lines() {
             let mut line = String::new();
-            connection.read_line(&mut line)?;
+            if connection.read_line(&mut line)? == 0 {
+                return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+            }
             ensure!(line.trim_end() == wanted, "{request}: {line:?}");
         }
         Ok(())

@@ -114,8 +114,7 @@ fn a_person_is_asked_only_when_all_volumes_are_empty() -> Result<()> {
 fn wrong_seeds_and_schedules_are_named_and_no_write_is_doubled() -> Result<()> {
     with_ring("e2e-calm-slips", |_, namespace, ring| {
         let domain = format!("ring-nodes.{}.svc.cluster.local", namespace.name);
-        let remote =
-            |name, pod| json!({"name": name, "seeds": [format!("{pod}.{domain}:8101:r:{name}:7")]});
+        let remote = |name, pod| json!({"name": name, "acceptMissedWrites": true, "seeds": [format!("{pod}.{domain}:8101:r:{name}:7")]});
         let remotes = [remote("dc2", PODS[1]), remote("dc3", "nobody")];
         ring.patch(&json!({"spec": {"remoteDatacenters": remotes}}))?;
         let words = [

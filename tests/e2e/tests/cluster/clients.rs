@@ -324,10 +324,10 @@ assert ring.set("greeting", "again") and ring.get("greeting") == b"again"
     Ok(())
 }
 
-/// Turns on a password and TLS, as the examples do. Then writes the ring's Secret for applications
+/// Turns on a password and TLS. Then writes the ring's Secret for applications
 /// into a folder, like a mounted Secret, and returns that folder.
 fn close_and_mount_secret(ring: &TestRing) -> Result<String> {
-    ring.patch(&serde_json::json!({"spec": {"access": {"overlapSeconds": 0}, "tls": {}}}))?;
+    ring.patch(&serde_json::json!({"spec": {"access": {"passwordRequired": true, "overlapSeconds": 0}, "tls": {"clients": "required", "peers": "required"}}}))?;
     ring.wait_status(&["AllClosed"], READY_TIMEOUT)?;
     let name = format!("{}-app", ring.name);
     let folder = format!("{}/{name}", env!("CARGO_TARGET_TMPDIR"));

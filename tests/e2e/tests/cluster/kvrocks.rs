@@ -37,7 +37,7 @@ fn manifest(name: &str, racks: usize) -> Value {
             "nodesPerRack": 1, "racks": racks, "access": {}, "tls": {},
             // Read at DC_ONE and turn off the repair of differences between replicas, so that the
             // test sees each rack's own data.
-            "consistency": {"read": "DC_ONE", "write": write},
+            "consistency": {"read": "DC_ONE", "write": write, "durability": null},
             "compare": {"repair": false},
             "store": {"kind": "kvrocks", "resources": {"limits": {"memory": format!("{MEMORY_MIB}Mi")}}},
             "storage": {"size": "4Gi"},

@@ -69,7 +69,7 @@ fn a_ring_with_a_shipper_rolls_backs_up_restores_and_outlasts_its_crashes() -> R
     let (cluster, namespace) = prepare("e2e-production")?;
     ObjectStorage::start(&cluster, &namespace)?;
     namespace.kubectl(&["create", "configmap", "shipper", "--from-literal=conf="])?;
-    let ring = TestRing::manifest(&cluster, &namespace, &manifest()?)?;
+    let ring = TestRing::as_written(&cluster, &namespace, &manifest()?)?;
     ring.wait_ready()?;
     let pod = ring.pod_uids()?.into_keys().next().context("a pod")?;
     let ask = |text: &str| {

@@ -70,7 +70,7 @@ impl<'a> Scene<'a> {
             "metadata": {"name": "ring"},
             "spec": {
                 "datacenter": "dc1", "nodesPerRack": 1, "racks": names,
-                "consistency": {"read": consistency, "write": consistency},
+                "consistency": {"read": consistency, "write": consistency, "durability": null},
                 // Turn the background comparison of replicas off, because it would repair a
                 // difference before the test could see it.
                 "compare": {"enabled": false},

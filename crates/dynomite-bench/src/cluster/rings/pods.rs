@@ -98,6 +98,9 @@ impl Player {
                 "nodesPerRack": 2, "racks": [{"name": "a"}, {"name": "b"}, {"name": "c"}],
                 "consistency": {"read": "DC_QUORUM", "write": "DC_QUORUM"},
                 "storage": {"medium": "None"},
+                // The fake sidecars enforce no access settings.
+                "access": {"passwordRequired": false},
+                "tls": {"clients": "disabled", "peers": "optional"},
             },
         });
         let path = self.path(CLUSTERS, "dynomiteclusters");

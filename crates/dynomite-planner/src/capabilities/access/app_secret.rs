@@ -73,7 +73,7 @@ pub(super) fn publish(
     let name = SourceName::secret(cluster.app_secret());
     // If the ring has no password and no TLS, report a problem only as information. Such a ring
     // works without this Secret, and an unrelated Secret may have had the name for years.
-    let is_open = !cluster.has_access();
+    let is_open = !cluster.has_credentials();
     let weight = |usual| if is_open { Weight::Informs } else { usual };
     let planned = step.actions.len();
     match sources.get(&name) {

@@ -45,16 +45,8 @@ pub(crate) fn access(
     };
     (!record.is_open()).then(|| AccessStatus {
         password_required: record.requires_password(),
-        client_tls: match &record.serving {
-            None => ClientTlsMode::Disabled,
-            Some(_) if record.requires_client_tls() => ClientTlsMode::Required,
-            Some(_) => ClientTlsMode::Optional,
-        },
-        peer_tls: if record.peer_tls_required {
-            PeerTlsMode::Required
-        } else {
-            PeerTlsMode::Optional
-        },
+        client_tls: record.client_tls(),
+        peer_tls: record.peer_tls(),
         certificate_expires: record.serving.as_ref().map(|shown| Time(shown.not_after)),
         overlap_until: record.overlap_ends().max().map(Time),
     })
@@ -80,7 +72,10 @@ pub(crate) fn condition(
         let is_made = record.is_some_and(AccessRecord::requires_password);
         (
             "password",
-            (is_made, "clients need no password (spec.access)"),
+            (
+                is_made,
+                "clients need no password (spec.access.passwordRequired)",
+            ),
         )
     } else {
         let is_made = record.is_some_and(AccessRecord::requires_client_certificate);
@@ -169,7 +164,7 @@ fn unapplied(
     } else if !users.is_empty() {
         causes.push("spec.access.users has a mistake, which status.plan names".to_owned());
     }
-    let overlap = goal::overlap_seconds(cluster, Some(record.overlap_seconds));
+    let overlap = cluster.access.access.overlap_seconds;
     let next = record.advanced(read.goal, overlap, AccessProgress::default(), now);
     if next.for_nodes() != record.for_nodes() {
         let why = if cluster.paused() {

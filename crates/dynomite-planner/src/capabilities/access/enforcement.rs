@@ -5,7 +5,8 @@ use crate::plan::{Pass, Step};
 use crate::reason;
 use crate::ring::Ring;
 use crate::ring::access::{AccessRecord, Following};
-use crate::wait::Notice;
+use crate::spec::Cluster;
+use crate::wait::{Notice, Weight};
 
 /// Lists the first few names, and counts the rest.
 pub(super) fn some_of(names: &[String]) -> String {
@@ -38,8 +39,8 @@ pub(super) fn nodes_follow(pass: &Pass<'_>, record: &AccessRecord, step: &mut St
     let follow = all_can && late.is_empty();
     // An unreachable node is reported elsewhere. List it here only if it blocks the next step of
     // the access change.
-    let is_needed =
-        record.is_unpublished() || record.goal.peer_tls_required != record.peer_tls_required;
+    let changes_peers = record.goal.peer_tls_required != record.peer_tls_required;
+    let is_needed = record.is_unpublished() || changes_peers && pass.cluster.chooses_peer_tls();
     late.retain(|node| is_needed || node.report.is_ok());
     if !late.is_empty() {
         let names: Vec<String> = late.iter().map(|node| node.name.clone()).collect();
@@ -68,12 +69,33 @@ pub(super) fn clear_links(ring: &Ring<'_>) -> Vec<String> {
     links
 }
 
-pub(super) fn tell_clear_links(record: &AccessRecord, clear_links: &[String], step: &mut Step) {
+/// The datacenters whose links cannot use TLS, because the ring trusts no other CA. Their links may
+/// be down just now. If the default required TLS then, it would refuse their writes for good.
+pub(super) fn untrusted_datacenters(cluster: &Cluster) -> impl Iterator<Item = String> {
+    let applies = !cluster.chooses_peer_tls()
+        && cluster.spec.home.is_none()
+        && cluster.access.tls.peer_ca_secrets.is_empty();
+    let names = cluster.remote_names().filter(move |_| applies);
+    names.map(|name| format!("all nodes to datacenter {name}"))
+}
+
+pub(super) fn tell_clear_links(
+    cluster: &Cluster,
+    record: &AccessRecord,
+    clear_links: &[String],
+    step: &mut Step,
+) {
     if record.goal.peer_tls_required && !record.peer_tls_required {
         let message = format!(
             "spec.tls.peers: TLS is required once these links have it: {}. Each datacenter must trust the other's CA by spec.tls.peerCaSecrets; with Netflix's engines, set spec.tls.peers to optional",
             some_of(clear_links)
         );
-        step.wait(Notice::waits(reason::PEERS_IN_CLEAR, message));
+        // A ring that has not asked for this still matches its spec.
+        let weight = if cluster.chooses_peer_tls() {
+            Weight::Waits
+        } else {
+            Weight::Informs
+        };
+        step.wait(Notice::new(weight, reason::PEERS_IN_CLEAR, message));
     }
 }

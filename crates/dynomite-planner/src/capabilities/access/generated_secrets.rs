@@ -27,8 +27,7 @@ pub(super) fn generate(
 ) -> BTreeSet<SourceName> {
     let cluster = pass.cluster;
     let mut coming = BTreeSet::new();
-    let access = cluster.spec.access.as_ref();
-    if access.is_some_and(|access| access.password_secret.is_none())
+    if cluster.access.access.password_secret.is_none()
         && let Some(name) = cluster.password_source()
     {
         match sources.get(&name) {

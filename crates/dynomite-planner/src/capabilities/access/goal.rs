@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dynomite_api::contract::{Hidden, NetflixEncryption};
-use dynomite_api::crd::{ClientTlsMode, DEFAULT_OVERLAP_SECONDS, PeerTlsMode};
+use dynomite_api::crd::{ClientTlsMode, PeerTlsMode, ResolvedAccess};
 use dynomite_protocol::acl::password_hash;
 use jiff::Timestamp;
 
@@ -34,13 +34,6 @@ pub(super) struct Reading {
     pub(super) kept_users: BTreeSet<String>,
 }
 
-/// How many seconds old credentials stay valid after a change. If `spec.access` was removed, the
-/// value from before the removal (`earlier`) applies.
-pub(super) fn overlap_seconds(cluster: &Cluster, earlier: Option<u32>) -> u32 {
-    let given = cluster.spec.access.as_ref().map(|it| it.overlap_seconds);
-    given.or(earlier).unwrap_or(DEFAULT_OVERLAP_SECONDS)
-}
-
 /// Reads the access settings that the spec asks for. A field keeps its value from `earlier` if its
 /// Secret is unusable, or is still being generated (listed in `coming`).
 pub(super) fn read(
@@ -57,75 +50,71 @@ pub(super) fn read(
         found: Reading::default(),
     };
     let mut goal = Goal::default();
-    if let Some(access) = &cluster.spec.access {
-        goal.password = cluster.password_source().and_then(|name| {
-            let read = reader.field("spec.access.passwordSecret", &name, |secret| {
-                one_line(secret, "password")
-            });
-            read.or_else(|| earlier.password.clone())
+    let ResolvedAccess { access, tls } = &cluster.access;
+    goal.password = cluster.password_source().and_then(|name| {
+        let read = reader.field("spec.access.passwordSecret", &name, |secret| {
+            one_line(secret, "password")
         });
-        let joined = users::read(cluster, ring, sources, &earlier.users);
-        reader.found.problems.extend(joined.problems);
-        (goal.users, reader.found.kept_users) = (joined.users, joined.kept);
-        let mut token = |field: &str, name: Option<&String>, earlier: &Option<Hidden>| {
-            let read = reader.field(field, &SourceName::secret(name?), |secret| {
-                let token = one_line(secret, "token")?;
-                Ok(password_hash(token.reveal().as_bytes()).into())
-            });
-            read.or_else(|| earlier.clone())
+        read.or_else(|| earlier.password.clone())
+    });
+    let joined = users::read(cluster, ring, sources, &earlier.users);
+    reader.found.problems.extend(joined.problems);
+    (goal.users, reader.found.kept_users) = (joined.users, joined.kept);
+    let mut token = |field: &str, name: Option<&String>, earlier: &Option<Hidden>| {
+        let read = reader.field(field, &SourceName::secret(name?), |secret| {
+            let token = one_line(secret, "token")?;
+            Ok(password_hash(token.reveal().as_bytes()).into())
+        });
+        read.or_else(|| earlier.clone())
+    };
+    goal.metrics_token = token(
+        "spec.access.metricsTokenSecret",
+        access.metrics_token_secret.as_ref(),
+        &earlier.metrics_token,
+    );
+    goal.description_token = token(
+        "spec.access.descriptionTokenSecret",
+        access.description_token_secret.as_ref(),
+        &earlier.description_token,
+    );
+    goal.certificate = cluster.certificate_source().and_then(|name| {
+        let field = match tls.issuer_ref {
+            Some(_) => "spec.tls.issuerRef",
+            None => "spec.tls.certificateSecret",
         };
-        goal.metrics_token = token(
-            "spec.access.metricsTokenSecret",
-            access.metrics_token_secret.as_ref(),
-            &earlier.metrics_token,
-        );
-        goal.description_token = token(
-            "spec.access.descriptionTokenSecret",
-            access.description_token_secret.as_ref(),
-            &earlier.description_token,
-        );
-    }
-    if let Some(tls) = &cluster.spec.tls {
-        goal.certificate = cluster.certificate_source().and_then(|name| {
-            let field = match tls.issuer_ref {
-                Some(_) => "spec.tls.issuerRef",
-                None => "spec.tls.certificateSecret",
-            };
-            let read = reader.field(field, &name, |secret| certificate(secret, now));
-            read.or_else(|| earlier.certificate.clone())
-        });
-        goal.client_tls_required = tls.clients == ClientTlsMode::Required;
-        if let Some(asked) = &tls.client_certificates {
-            let name = SourceName::secret(&asked.ca_secret);
-            let read = reader.field("spec.tls.clientCertificates.caSecret", &name, authorities);
-            goal.client_authorities = read.unwrap_or_else(|| earlier.client_authorities.clone());
-            goal.client_certificate_required =
-                asked.required && !goal.client_authorities.is_empty();
-            // The client certificates may be meant to replace the passwords. Keep the passwords
-            // until the certificates' CA can be read, or the ring would be left open.
-            if asked.required && !goal.client_certificate_required && cluster.spec.access.is_none()
-            {
-                goal.keep_logins_of(earlier);
-                let active = goal.users.iter().filter(|(_, user)| user.is_on());
-                reader.found.kept_users = active.map(|(name, _)| name.clone()).collect();
-            }
+        let read = reader.field(field, &name, |secret| certificate(secret, now));
+        read.or_else(|| earlier.certificate.clone())
+    });
+    goal.client_tls_required = cluster.access.clients() == ClientTlsMode::Required;
+    if let Some(asked) = &tls.client_certificates {
+        let name = SourceName::secret(&asked.ca_secret);
+        let read = reader.field("spec.tls.clientCertificates.caSecret", &name, authorities);
+        goal.client_authorities = read.unwrap_or_else(|| earlier.client_authorities.clone());
+        let is_required = cluster.access.needs_certificate();
+        goal.client_certificate_required = is_required && !goal.client_authorities.is_empty();
+        // The client certificates may be meant to replace the passwords. Keep the passwords
+        // until the certificates' CA can be read, or the ring would be left open.
+        if is_required && !goal.client_certificate_required && !cluster.access.has_password() {
+            goal.keep_logins_of(earlier);
+            let active = goal.users.iter().filter(|(_, user)| user.is_on());
+            reader.found.kept_users = active.map(|(name, _)| name.clone()).collect();
         }
-        let peers = reader.peer_authorities(&tls.peer_ca_secrets, &earlier.peer_secrets);
-        (goal.peer_authorities, goal.peer_secrets) = peers.unwrap_or_else(|| {
-            (
-                earlier.peer_authorities.clone(),
-                earlier.peer_secrets.clone(),
-            )
-        });
-        goal.peer_tls_required = tls.peers == PeerTlsMode::Required;
-        goal.netflix = tls.netflix.as_ref().and_then(|netflix| {
-            let name = SourceName::secret(&netflix.key_secret);
-            let key = reader.field("spec.tls.netflix.keySecret", &name, netflix_key);
-            let scope = netflix.scope;
-            let read = key.map(|key| NetflixEncryption { scope, key });
-            read.or_else(|| earlier.netflix.clone())
-        });
     }
+    let peers = reader.peer_authorities(&tls.peer_ca_secrets, &earlier.peer_secrets);
+    (goal.peer_authorities, goal.peer_secrets) = peers.unwrap_or_else(|| {
+        (
+            earlier.peer_authorities.clone(),
+            earlier.peer_secrets.clone(),
+        )
+    });
+    goal.peer_tls_required = cluster.access.peers() == PeerTlsMode::Required;
+    goal.netflix = tls.netflix.as_ref().and_then(|netflix| {
+        let name = SourceName::secret(&netflix.key_secret);
+        let key = reader.field("spec.tls.netflix.keySecret", &name, netflix_key);
+        let scope = netflix.scope;
+        let read = key.map(|key| NetflixEncryption { scope, key });
+        read.or_else(|| earlier.netflix.clone())
+    });
     Reading {
         goal,
         ..reader.found

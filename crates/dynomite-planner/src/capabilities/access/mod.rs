@@ -38,7 +38,7 @@ use crate::observed::AccessSources;
 use crate::plan::{Action, Content, Pass, Step};
 use crate::reason;
 use crate::ring::access::{
-    self, AccessProgress, AccessRecord, Binding, Goal, RECORD_ENTRY, RingAccess,
+    self, AccessProgress, AccessRecord, Binding, Goal, RECORD_ENTRY, RingAccess, past,
 };
 use crate::spec::{Cluster, SourceName};
 use crate::wait::Notice;
@@ -64,6 +64,11 @@ pub(crate) fn access(pass: &Pass<'_>) -> Step {
             pass.cluster.policy_source()
         );
         step.wait(Notice::waits(reason::POLICY_MISSING, message));
+    }
+    if let Some(why) = pass.cluster.undecided_access() {
+        step.wait(Notice::asks_person(reason::ACCESS_UNDECIDED, why));
+        step.stop = true;
+        return step;
     }
     let coming = generated_secrets::generate(pass, sources, &mut step);
     match &pass.ring.access {
@@ -107,13 +112,15 @@ fn write_record(
 /// force.
 fn begin(pass: &Pass<'_>, sources: &AccessSources, coming: &BTreeSet<SourceName>, step: &mut Step) {
     let cluster = pass.cluster;
-    let overlap = goal::overlap_seconds(cluster, None);
+    let overlap = cluster.access.access.overlap_seconds;
     let open = AccessRecord::open(sources.random[1].clone(), overlap);
     if access::was_open(cluster, pass.observed) {
         return write_record(cluster, sources, &open, step);
     }
     if let (goal, true) = read_goal(pass, sources, &Goal::default(), coming, step) {
-        write_record(cluster, sources, &open.at_goal(goal), step);
+        let mut record = open.at_goal(goal);
+        record.peer_tls_required &= !past::had_clear_peers(cluster);
+        write_record(cluster, sources, &record, step);
     }
 }
 
@@ -126,7 +133,8 @@ fn advance(
 ) {
     let cluster = pass.cluster;
     let (goal, _) = read_goal(pass, sources, &record.goal, coming, step);
-    let clear_links = enforcement::clear_links(pass.ring);
+    let mut clear_links = enforcement::clear_links(pass.ring);
+    clear_links.extend(enforcement::untrusted_datacenters(cluster));
     let progress = AccessProgress {
         is_published: publish(cluster, sources, &record.published, step),
         nodes_follow: nodes_follow(pass, record, step),
@@ -136,14 +144,14 @@ fn advance(
             .any(|node| pass.ring.access.may_be_outdated(node)),
         links_have_tls: clear_links.is_empty(),
     };
-    let overlap = goal::overlap_seconds(cluster, Some(record.overlap_seconds));
+    let overlap = cluster.access.access.overlap_seconds;
     let next = record.advanced(goal, overlap, progress, pass.now);
     if next != *record {
         write_record(cluster, sources, &next, step);
         return tell_changes(cluster, record, &next, step);
     }
     if progress.nodes_follow {
-        enforcement::tell_clear_links(record, &clear_links, step);
+        enforcement::tell_clear_links(cluster, record, &clear_links, step);
     }
     step.wake_all(record.overlap_ends().filter(|end| pass.now < *end));
     if let Some(end) = record.overlap_ends().max() {

@@ -176,7 +176,7 @@ mod tests {
         spec.racks.push(spec.racks[0].clone());
         spec.racks[1].tokens = Some(vec![dynomite_api::Token(3); 3]);
         spec.nodes_per_rack = 0;
-        spec.consistency.write = dynomite_api::contract::ConsistencyLevel::DcQuorum;
+        spec.consistency.write = Some(dynomite_api::contract::ConsistencyLevel::DcQuorum);
         assert!(Cluster::new(&resource, &defaults()).is_err());
         assert_eq!(Cluster::leaving(&resource, &defaults()), None);
         resource.metadata.deletion_timestamp = Some(Time(world.now));

@@ -1,6 +1,7 @@
 //! Creates and repairs a ring's certificates, Services, `PodDisruptionBudgets` and `StatefulSets`,
 //! and the ConfigMap with its tokens (the *token record*).
 
+mod approval;
 pub(crate) mod certificates;
 pub(crate) mod credential_owners;
 pub(crate) mod deletion;
@@ -13,12 +14,10 @@ pub(crate) mod volume_size;
 
 use std::collections::BTreeSet;
 
-use dynomite_api::annotations::ANNOTATION_UPDATE_IMAGES;
 use kube::ResourceExt;
 
 use crate::capabilities::roll::{image_check, pod_resources, successor_check};
 use crate::capabilities::{hibernation, rescale};
-use crate::helpers::kubectl;
 use crate::observed::ownership::{foreign_record, obstacle};
 use crate::observed::store_kind;
 use crate::plan::{Action, Object, Pass, Step, delete_seen};
@@ -80,7 +79,9 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
     step.wait_all(objects::single_stack_notice(cluster, pass.ring));
     disruption_budgets(pass, &mut step);
     step.wait_all(pass.ring.modules.notices());
-    if lacks_home || !image_check::accepts(pass, &mut step) {
+    // A pod would start with the access settings that its volume has saved.
+    let lacks_access = cluster.undecided_access().is_some();
+    if lacks_home || lacks_access || !image_check::accepts(pass, &mut step) {
         return step;
     }
     let mut old = None;
@@ -126,20 +127,7 @@ pub(crate) fn provision(pass: &Pass<'_>) -> Step {
         let sets = &observed.stateful_sets;
         ensure(pass, &mut step, set, sets, Object::StatefulSet);
     }
-    if let Some(runs) = old {
-        let (id, image) = (&cluster.id, &cluster.defaults.sidecar_image);
-        let message = format!(
-            "the operator has changed, and the pods keep their template with image {runs}. To upgrade them one at a time: {}",
-            kubectl::annotate(
-                "dyn",
-                &id.name,
-                &id.namespace,
-                ANNOTATION_UPDATE_IMAGES,
-                image
-            )
-        );
-        step.wait(Notice::informs(reason::UPGRADE_AWAITS_APPROVAL, message));
-    }
+    step.wait_all(old.map(|runs| approval::request(cluster, &runs)));
     step
 }
 

@@ -247,7 +247,7 @@ pub(crate) fn tell(pass: &Pass<'_>, node: &Node<'_>, step: &mut Step) {
 #[cfg(test)]
 mod tests {
     use dynomite_api::contract::{CompareReport, CompareTally, ProofKind, Source};
-    use dynomite_api::crd::{ConsistencySpec, LossReason};
+    use dynomite_api::crd::LossReason;
     use jiff::SignedDuration;
     use proptest::prelude::*;
 
@@ -312,7 +312,7 @@ mod tests {
         // The node of rack b has been told to resync and is looking for a donor. Then the node of
         // rack a falls behind.
         let mut world = world(3, 1, &[("ring-a-0", (1, 2)), ("ring-b-0", (3, 4))]);
-        world.edit(|spec| spec.consistency = ConsistencySpec::default());
+        world.edit(|spec| spec.consistency = crate::fake_cluster::at_one());
         world.misses_writes("ring-b-0");
         assert_eq!(distrusted(&world.plan()), ["ring-b-0"]);
         world.tick();
@@ -372,7 +372,7 @@ mod tests {
     fn one_of_a_token_at_a_time_although_its_copies_fail() {
         let behind = [("ring-a-0", (1, 2)), ("ring-b-0", (3, 4))];
         let mut world = world(3, 1, &behind);
-        world.edit(|spec| spec.consistency = ConsistencySpec::default());
+        world.edit(|spec| spec.consistency = crate::fake_cluster::at_one());
         world.failing.push("ring-a-0".to_owned());
         for round in 0..40 {
             if round == 20 {
@@ -403,7 +403,7 @@ mod tests {
     #[test]
     fn a_replica_without_a_pod_is_awaited_unless_its_pod_cannot_come() {
         let mut world = world(3, 1, &[("ring-b-0", (4, 7))]);
-        world.edit(|spec| spec.consistency = ConsistencySpec::default());
+        world.edit(|spec| spec.consistency = crate::fake_cluster::at_one());
         world.observed.pods.remove("ring-c-0");
         assert!(distrusted(&world.plan()).is_empty());
         let warnings = &mut world.observed.warnings;
@@ -660,7 +660,7 @@ mod tests {
             world.mute.extend(muted.map(|node| names[node].to_owned()));
             world.failing.extend(gaps.get(failing).map(|(node, _)| (*node).to_owned()));
             if !quorum {
-                world.edit(|spec| spec.consistency = ConsistencySpec::default());
+                world.edit(|spec| spec.consistency = crate::fake_cluster::at_one());
             }
             for round in 0..60 {
                 if round == 8 {

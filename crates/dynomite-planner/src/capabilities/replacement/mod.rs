@@ -524,7 +524,7 @@ mod tests {
         let mut world = placed(3, false);
         world.edit(|spec| {
             spec.racks.pop();
-            spec.consistency = dynomite_api::crd::ConsistencySpec::default();
+            spec.consistency = crate::fake_cluster::at_one();
         });
         silence(&mut world, "ring-c-0");
         world.now += UNREACHABLE_THRESHOLD;

@@ -267,7 +267,7 @@ mod tests {
             spec.store
                 .settings
                 .insert("maxmemory-policy".to_owned(), "allkeys-lru".to_owned());
-            spec.consistency.read = dynomite_api::contract::ConsistencyLevel::DcOne;
+            spec.consistency.read = Some(dynomite_api::contract::ConsistencyLevel::DcOne);
         });
         world.settle();
         assert_eq!(world.uids(), before);
@@ -539,10 +539,14 @@ mod tests {
         for (name, runs, goes) in [
             ("dynomite.max_msgs", true, true),
             ("store.databases", true, true),
-            ("store.maxmemory-samples", true, false),
+            // The first of these settings was removed from the spec, and the second is in it.
+            ("store.maxmemory-samples", true, true),
+            ("store.hz", true, false),
             ("dynomite.max_msgs", false, false),
         ] {
             let mut world = FakeCluster::settled(3, 1);
+            world.edit(|spec| spec.store.settings.insert("hz".to_owned(), "20".to_owned()));
+            world.settle();
             let Some(Seen::Known(report)) = world.observed.reports.get_mut("ring-b-0") else {
                 panic!("it was heard");
             };
@@ -553,7 +557,7 @@ mod tests {
                 .waits()
                 .iter()
                 .any(|it| it.message().contains("restartedAt"));
-            assert_eq!(asks, name == "store.maxmemory-samples", "{name}");
+            assert_eq!(asks, name == "store.hz", "{name}");
             let gone = targets(&world.plan(), StepName::Roll);
             assert_eq!(
                 gone.contains(&"Pod ring-b-0".to_owned()),

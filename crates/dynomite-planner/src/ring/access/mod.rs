@@ -6,6 +6,7 @@
 //! peer connection is in plaintext.
 
 mod goal;
+pub(crate) mod past;
 mod record;
 
 use dynomite_api::contract::{AccessFacts, NodeAccess, NodeReport};
@@ -37,12 +38,15 @@ pub(crate) enum RingAccess {
 
 impl RingAccess {
     pub(crate) fn new(cluster: &Cluster, observed: &Observed) -> Self {
-        let sources = observed.access.as_ref();
-        let Some(sources) =
-            sources.filter(|_| cluster.has_access() || was_closed(cluster, observed))
-        else {
+        let Some(sources) = &observed.access else {
             return Self::Open;
         };
+        if let Some(why) = cluster.undecided_access() {
+            return Self::Unknown(why);
+        }
+        if !cluster.has_access() && !was_closed(cluster, observed) {
+            return Self::Open;
+        }
         let name = SourceName::secret(cluster.access_record());
         let secret = match sources.get(&name) {
             Ok(Some(secret)) if secret.is_ours(cluster) => secret,

@@ -19,6 +19,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dynomite_api::contract::{ClientTls, Hidden, NodeAccess};
+use dynomite_api::crd::{ClientTlsMode, PeerTlsMode};
 use dynomite_protocol::acl::{DEFAULT_USER, password_hash, shown_user};
 use dynomite_protocol::hidden::{revealed, revealed_if_any};
 use dynomite_protocol::limits::MAX_USERS;
@@ -375,6 +376,22 @@ impl AccessRecord {
         self.goal.client_tls_required
             && self.published.authorities.is_some()
             && !self.overlaps_with(&Earlier::NoTls)
+    }
+
+    pub(crate) fn client_tls(&self) -> ClientTlsMode {
+        match &self.serving {
+            None => ClientTlsMode::Disabled,
+            Some(_) if self.requires_client_tls() => ClientTlsMode::Required,
+            Some(_) => ClientTlsMode::Optional,
+        }
+    }
+
+    pub(crate) fn peer_tls(&self) -> PeerTlsMode {
+        if self.peer_tls_required {
+            PeerTlsMode::Required
+        } else {
+            PeerTlsMode::Optional
+        }
     }
 
     pub(crate) fn requires_client_certificate(&self) -> bool {

@@ -147,7 +147,7 @@ fn a_pod_that_hangs_after_its_rack_was_removed_keeps_nobody_from_being_judged() 
     let mut world = world(None, [shut(9), shut(7), shut(9)]);
     world.edit(|spec| {
         spec.racks.pop();
-        spec.consistency = dynomite_api::crd::ConsistencySpec::default();
+        spec.consistency = crate::fake_cluster::at_one();
     });
     world.observed.stateful_sets.remove("ring-c");
     let unknown = Seen::Unknown("it does not answer".to_owned());

@@ -47,6 +47,7 @@ fn following() -> FakeCluster {
     let mut world = FakeCluster::settled(3, 1);
     world.edit(|spec| {
         spec.remote_datacenters = vec![RemoteDatacenter {
+            accept_missed_writes: true,
             link_secret: None,
             name: "dc2".to_owned(),
             describe: Some(URL.to_owned()),
@@ -302,6 +303,7 @@ fn nobody_is_told_to_forget_a_datacenter_that_was_not_asked_yet() {
 fn a_new_ring_begins_to_serve_while_the_other_one_is_not_there() {
     let mut made = resource(3, 1);
     made.spec.remote_datacenters = vec![RemoteDatacenter {
+        accept_missed_writes: true,
         link_secret: None,
         name: "dc2".to_owned(),
         describe: Some(URL.to_owned()),
@@ -371,6 +373,7 @@ fn a_spec_names_seeds_or_a_url_and_the_url_must_be_one() {
         ),
     ] {
         world.resource.spec.remote_datacenters = vec![RemoteDatacenter {
+            accept_missed_writes: true,
             link_secret: None,
             name: "dc2".to_owned(),
             describe: describe.map(str::to_owned),
@@ -386,6 +389,7 @@ fn an_unreached_remote_node_is_named_by_its_host_in_the_spec() {
     let mut world = FakeCluster::settled(3, 1);
     world.edit(|spec| {
         spec.remote_datacenters = vec![RemoteDatacenter {
+            accept_missed_writes: true,
             link_secret: None,
             name: "dc2".to_owned(),
             describe: None,

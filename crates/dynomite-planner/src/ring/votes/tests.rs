@@ -39,7 +39,7 @@ impl FakeCluster {
     /// rack a.
     pub(crate) fn in_one_order(racks: usize, nodes: u32) -> Self {
         let mut world = Self::settled(racks, nodes);
-        world.edit(|spec| spec.consistency.write = ConsistencyLevel::DcQuorum);
+        world.edit(|spec| spec.consistency.write = Some(ConsistencyLevel::DcQuorum));
         for (name, life) in &mut world.lives {
             life.order = sound(name);
         }

@@ -6,7 +6,9 @@ mod restart;
 use dynomite_api::contract::{
     Persistence, SettingsByName, StoreKind, StoreSettings, check_directive,
 };
-use dynomite_api::crd::{DynomiteClusterSpec, StorageMedium};
+use dynomite_api::crd::{
+    Durability, DynomiteClusterSpec, EffectiveStatus, StorageMedium, value_for_disk,
+};
 use dynomite_api::settings::{check_listed, engine_value, shown_name, store_lines};
 use dynomite_protocol::store::Ability;
 use serde_json::Value;
@@ -44,12 +46,34 @@ pub struct InvalidSetting {
     pub why: String,
 }
 
+/// Gives `store` the valid settings of the spec, and those that make it sync if it should. Returns
+/// the invalid settings of the store and the engine.
+pub(crate) fn resolve(
+    spec: &DynomiteClusterSpec,
+    effective: &EffectiveStatus,
+    defaults: &Defaults,
+    store: &mut StoreSettings,
+) -> Vec<InvalidSetting> {
+    let faults = faults(spec, store, effective.durability, defaults);
+    store.settings = without(&faults, "store.settings", &spec.store.settings.texts());
+    let syncs = store
+        .kind
+        .sync_settings()
+        .iter()
+        .filter(|_| effective.syncs);
+    store
+        .settings
+        .extend(syncs.map(|&(name, value)| (name.to_owned(), value.to_owned())));
+    faults
+}
+
 /// Finds the settings that are known to be invalid without asking the store or the engine. They
 /// must not reach a sidecar: with some of them it would write no configuration file, and its pod
 /// would never start.
-pub(crate) fn faults(
+fn faults(
     spec: &DynomiteClusterSpec,
     store: &StoreSettings,
+    durability: Durability,
     defaults: &Defaults,
 ) -> Vec<InvalidSetting> {
     let ours = runs_our_engine(spec, defaults);
@@ -66,9 +90,8 @@ pub(crate) fn faults(
         });
     let store = spec.store.settings.entries().filter_map(|(name, value)| {
         let why = match value {
-            Ok(text) => {
-                store_fault(store, name, &text).or_else(|| durability_fault(spec, name, &text))?
-            }
+            Ok(text) => store_fault(store, name, &text)
+                .or_else(|| durability_fault(store.kind, durability, name, &text))?,
             Err(value) => not_text(name, value, ["yes", "no"]),
         };
         Some(("store.settings", name, why))
@@ -143,27 +166,17 @@ fn store_fault(store: &StoreSettings, name: &str, value: &str) -> Option<String>
 }
 
 /// Why a store setting would break the guarantee of `durability: Disk`, if it would.
-fn durability_fault(spec: &DynomiteClusterSpec, name: &str, value: &str) -> Option<String> {
-    let (name, value) = (name.to_ascii_lowercase(), value.to_ascii_lowercase());
-    let (wanted, why) = match name.as_str() {
-        "aof-load-truncated" => ("yes", "a store must load a file that a power cut has torn"),
-        "maxmemory-policy" if !value.starts_with("volatile-") => (
-            "noeviction",
-            "the store would evict acknowledged writes, and its position in the log",
-        ),
-        _ => {
-            let mut syncs = spec.store.kind.sync_settings().iter();
-            (
-                syncs.find(|it| it.0 == name)?.1,
-                "the store must sync before it answers",
-            )
-        }
-    };
-    (spec.is_durable() && value != wanted).then(|| {
-        format!(
-            "it contradicts spec.consistency.durability Disk, because {why}: set it to {wanted:?}"
-        )
-    })
+fn durability_fault(
+    kind: StoreKind,
+    durability: Durability,
+    name: &str,
+    value: &str,
+) -> Option<String> {
+    let needed = value_for_disk(kind, name, value);
+    let (wanted, why) = needed.filter(|_| durability == Durability::Disk)?;
+    Some(format!(
+        "it contradicts spec.consistency.durability Disk, because {why}: set it to {wanted:?}, or set the durability to Memory"
+    ))
 }
 
 /// Removes the values of refused settings from a message that a node has reported. Sidecars of
@@ -282,7 +295,12 @@ mod tests {
         let mut netflix = defaults();
         netflix.engine_image = "netflix:1".to_owned();
         for defaults in [defaults(), netflix] {
-            let found = faults(&spec, &StoreSettings::default(), &defaults);
+            let found = faults(
+                &spec,
+                &StoreSettings::default(),
+                Durability::Memory,
+                &defaults,
+            );
             assert_eq!(found.len(), owned.len());
             for &(part, &(name, instead)) in &owned {
                 let of = format!("{part}.settings");

@@ -109,11 +109,7 @@ pub(crate) fn restart_digest(cluster: &Cluster) -> String {
             cluster.engine.timeout_ms
         },
         engine: &cluster.engine.settings,
-        netflix: cluster
-            .spec
-            .tls
-            .as_ref()
-            .and_then(|tls| tls.netflix.as_ref()),
+        netflix: cluster.access.tls.netflix.as_ref(),
         store_memory: is_read_at_start(cluster, MEMORY).then_some(cluster.store.max_memory_bytes),
         store: store
             .iter()

@@ -166,13 +166,14 @@ fn a_wait_without_an_end_asks_a_person() {
     let mut watch = WatchedRing::without_admission(Some(75));
     watch
         .world
-        .edit(|spec| spec.recovery.afterwards = Afterwards::Ask);
+        .edit(|spec| spec.recovery.afterwards = Some(Afterwards::Ask));
     let status = watch.lasting();
-    assert_eq!(status.phase, Some(ClusterPhase::Stalled));
+    assert_eq!(status.phase, Some(ClusterPhase::Unavailable));
     assert_eq!(status.tokens[0].wait_ends_at, None);
     assert!(!message(&status).contains("kubectl"), "it may still return");
     watch.world.order_of(A).unheard_seconds = Some(300);
     let status = watch.after(0);
+    assert_eq!(status.phase, Some(ClusterPhase::Stalled));
     assert!(message(&status).contains("lose the writes that only it has"));
     assert!(message(&status).contains(r#""afterwards":"Serve""#));
 }
@@ -194,8 +195,8 @@ fn no_timer_ends_the_wait_of_a_durable_ring() {
 fn dc_one_needs_no_admission() {
     let mut watch = WatchedRing::without_admission(Some(75));
     watch.world.edit(|spec| {
-        spec.consistency.read = ConsistencyLevel::DcOne;
-        spec.consistency.write = ConsistencyLevel::DcOne;
+        spec.consistency.read = Some(ConsistencyLevel::DcOne);
+        spec.consistency.write = Some(ConsistencyLevel::DcOne);
     });
     assert_eq!(available(&watch.lasting()).0, "True");
 }

@@ -153,6 +153,14 @@ async fn a_node_that_reaches_no_majority_does_not_know_what_was_written() {
 }
 
 #[tokio::test]
+async fn one_of_two_replicas_has_every_write_of_a_majority() {
+    let mut ring = ReplicaPair::new(2);
+    ring.desired.donors.clear();
+    receives(&ring.own, 9);
+    ring.catch_up(Duration::ZERO).await.expect("it is enough");
+}
+
+#[tokio::test]
 async fn engines_without_write_numbers_do_not_delay_a_snapshot() {
     let ring = ReplicaPair::new(2);
     for (own, other) in [(Some(7), None), (None, Some(9))] {

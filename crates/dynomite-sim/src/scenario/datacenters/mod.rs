@@ -38,7 +38,7 @@ fn configs(databases: &'static [u8], seed: u64, without: Without) -> Configs {
     };
     let mut third = usual.clone();
     if seed % 4 == 2 {
-        (third.racks, third.quorum) = (1, false);
+        third.racks = 1;
     }
     [usual.clone(), usual, third]
 }

@@ -1,6 +1,7 @@
 //! Tests that a ring's passwords and TLS can be turned on, rotated and turned off again while
 //! applications use the ring.
 
+mod defaults;
 mod denied_traffic;
 mod scene;
 mod strangers;
@@ -116,9 +117,11 @@ fn close_rotate_open(clients: &[&str]) -> Result<()> {
     scene.use_cert_manager()?;
 
     scene.under_load("opening", || {
-        scene
-            .ring
-            .patch(&json!({"spec": {"access": null, "tls": null, "networkPolicy": null}}))?;
+        scene.ring.patch(&json!({"spec": {
+            "access": {"passwordRequired": false, "users": null, "metricsTokenSecret": null, "descriptionTokenSecret": null},
+            "tls": {"clients": "disabled", "peers": "optional"},
+            "networkPolicy": null,
+        }}))?;
         scene.wait_followed("Open")
     })?;
     ensure!(scene.secret("ring-app")? == anonymous);
@@ -164,8 +167,8 @@ impl Scene<'_> {
 
     fn close(&self) -> Result<()> {
         self.ring.patch(&json!({"spec": {
-            "access": {"overlapSeconds": OVERLAP_SECONDS, "users": [{"secret": "users"}]},
-            "tls": {},
+            "access": {"passwordRequired": true, "overlapSeconds": OVERLAP_SECONDS, "users": [{"secret": "users"}]},
+            "tls": {"clients": "required", "peers": "required"},
             "networkPolicy": {
                 "clientsFrom": [{"ipBlock": {"cidr": CALLERS}}],
                 "egress": [{"to": [{"podSelector": {}}], "ports": [{"port": 8333}]}],
@@ -294,6 +297,7 @@ impl Scene<'_> {
             answers[0].starts_with("$4\r\nshop") && are_refused,
             "{answers:?}"
         );
+        ask_for(json!({"required": false}))?;
         ask_for(Value::Null)
     }
 

@@ -52,8 +52,10 @@ spec:
       tokens: [7]
   remoteDatacenters:
     - name: blue-far
+      acceptMissedWrites: true
       seeds: ["blue.example.com:8101:rack:blue-far:1"]
     - name: blue-away
+      acceptMissedWrites: true
       describe: http://blue.example.com:8080/REST/v1/admin/cluster_describe
       linkSecret: blue-link
   dynomite:

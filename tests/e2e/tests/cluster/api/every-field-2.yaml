@@ -52,8 +52,10 @@ spec:
       tokens: [11, 4294967294]
   remoteDatacenters:
     - name: green-far
+      acceptMissedWrites: true
       seeds: ["green.example.com:8101:rack:green-far:2"]
     - name: green-away
+      acceptMissedWrites: true
       describe: http://green.example.com:8080/REST/v1/admin/cluster_describe
       linkSecret: green-link
   dynomite:

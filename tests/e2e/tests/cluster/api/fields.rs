@@ -19,6 +19,8 @@ const EXAMPLES: [&str; 2] = [
 
 /// Fields that cannot have different values in the two examples.
 const ONE_VALUE: &[&str] = &[
+    // `false` is refused in a new ring without a home.
+    "spec.remoteDatacenters[].acceptMissedWrites",
     // The other kinds of store reject some fields that the examples set. The module `store_kinds`
     // tests those kinds.
     "spec.store.kind",
@@ -146,9 +148,10 @@ fn refreshed(mut example: Value, side: usize) -> Result<Value> {
 }
 
 /// A variant of the example that takes its TLS certificate from a Secret. Such a ring cannot also
-/// name an issuer.
+/// name an issuer. It also says whether it needs a password.
 fn with_own_certificate(mut example: Value, side: usize) -> Value {
     example["spec"]["tls"] = json!({"certificateSecret": (["blue", "green"][side])});
+    example["spec"]["access"] = json!({"passwordRequired": side == 0});
     example
 }
 

@@ -8,7 +8,6 @@ mod slips;
 mod store_kinds;
 mod stored;
 mod suggestions;
-mod warnings;
 
 use anyhow::{Context as _, Result};
 use dynomite_e2e::{Namespace, TestCluster};
@@ -273,12 +272,59 @@ fn wrong_at_creation() -> Vec<(&'static str, Value, &'static [&'static str])> {
             spec(
                 json!({"racks": [{"name": "dc1-a"}, {"name": "dc1-b"}], "consistency": {"write": "DC_QUORUM"}}),
             ),
-            &["consistency.write", "add racks or use DC_ONE"],
+            &["two racks have no majority", "add a rack"],
         ),
         (
-            "a read quorum of one rack",
-            spec(json!({"racks": [{"name": "dc1-a"}], "consistency": {"read": "DC_SAFE_QUORUM"}})),
-            &["consistency.read", "add racks or use DC_ONE"],
+            "two racks without levels",
+            spec(json!({"racks": [{"name": "dc1-a"}, {"name": "dc1-b"}]})),
+            &["two racks have no majority after one failure", "to DC_ONE"],
+        ),
+        (
+            "two racks with one level",
+            spec(
+                json!({"racks": [{"name": "a"}, {"name": "b"}], "consistency": {"write": "DC_ONE"}}),
+            ),
+            &["consistency.read"],
+        ),
+        (
+            "Disk in one rack",
+            spec(json!({"racks": [{"name": "a"}], "consistency": {"durability": "Disk"}})),
+            &["Disk needs at least three racks"],
+        ),
+        (
+            "Disk with writes at one",
+            spec(json!({"consistency": {"write": "DC_ONE", "durability": "Disk"}})),
+            &["Disk needs quorum writes"],
+        ),
+        (
+            "Disk with a timer",
+            spec(
+                json!({"consistency": {"durability": "Disk"}, "recovery": {"afterwards": "Serve"}}),
+            ),
+            &["Disk excludes recovery.afterwards Serve"],
+        ),
+        (
+            "Disk with local writes in a following ring",
+            spec(json!({
+                "consistency": {"durability": "Disk"}, "home": {"datacenter": "dc2", "localWrites": true},
+                "remoteDatacenters": [{"name": "dc2", "linkSecret": "link"}],
+            })),
+            &["Disk excludes home.localWrites"],
+        ),
+        (
+            "users of an open ring",
+            spec(json!({"access": {"passwordRequired": false, "users": [{"secret": "users"}]}})),
+            &["passwordRequired false gives everybody all permissions"],
+        ),
+        (
+            "memcached that is neither closed nor open",
+            spec(json!({"store": {"kind": "memcached"}})),
+            &["tls.clientCertificates", "passwordRequired false"],
+        ),
+        (
+            "a remote datacenter that may miss writes",
+            spec(json!({"remoteDatacenters": [{"name": "dc2", "seeds": ["h:8101:r:dc2:1"]}]})),
+            &["acceptMissedWrites"],
         ),
         (
             "persistence without a volume",
@@ -424,6 +470,16 @@ fn wrong_as_a_change() -> Vec<(&'static str, Value, &'static [&'static str])> {
             &["datacenter cannot be changed"],
         ),
         (
+            "a rack less, and no levels",
+            spec(json!({"racks": [{"name": "dc1-a"}, {"name": "dc1-b"}]})),
+            &["two racks have no majority"],
+        ),
+        (
+            "a new remote datacenter that may miss writes",
+            spec(json!({"remoteDatacenters": [{"name": "dc2", "seeds": ["h:8101:r:dc2:1"]}]})),
+            &["acceptMissedWrites"],
+        ),
+        (
             "tokens given later",
             spec(json!({"racks": [
                 {"name": "dc1-a", "tokens": [1, 2]},
@@ -463,6 +519,11 @@ fn wrong_once_served() -> Vec<(&'static str, Value, &'static [&'static str])> {
             "another class",
             storage(json!({"className": "fast"})),
             &["storage.className cannot be changed"],
+        ),
+        (
+            "only a token for the metrics of an open ring",
+            json!({"spec": {"access": {"metricsTokenSecret": "token"}}}),
+            &["set access.passwordRequired to true or false"],
         ),
     ]
 }
@@ -513,6 +574,35 @@ fn invalid_manifests_are_refused_with_the_field_and_the_remedy() -> Result<()> {
 }
 
 #[test]
+fn a_stored_choice_stays_valid_and_its_removal_locks_nobody_out() -> Result<()> {
+    let server = Server::new("e2e-api-choices")?;
+    let remote = json!({"name": "dc2", "seeds": ["h:8101:r:dc2:1"]});
+    let accepted = merged(remote.clone(), &json!({"acceptMissedWrites": true}));
+    let ring = server.create(&merged(
+        valid(),
+        &json!({"spec": {
+            "access": {"passwordRequired": false}, "recovery": {"afterwards": "Serve"},
+            "remoteDatacenters": [accepted],
+        }}),
+    ))??;
+    for (spec, is_accepted) in [
+        (json!({"remoteDatacenters": [remote]}), true),
+        (json!({"consistency": {"durability": "Disk"}}), true),
+        (
+            json!({"racks": [{"name": "dc1-a"}], "consistency": {"read": "DC_QUORUM"}}),
+            true,
+        ),
+        (json!({"access": null}), true),
+        (json!({"access": {"passwordRequired": true}}), true),
+        (json!({"access": {"passwordRequired": null}}), false),
+    ] {
+        let answer = server.try_patch(&ring, "", &json!({"spec": spec}))?;
+        assert_eq!(answer.is_ok(), is_accepted, "{spec}: {answer:?}");
+    }
+    Ok(())
+}
+
+#[test]
 fn the_size_changes_by_kubectl_scale_and_takes_tokens_along() -> Result<()> {
     let cluster = cluster_with_definitions()?;
     let namespace = Namespace::create(&cluster, "e2e-api-scale")?;
@@ -553,7 +643,8 @@ fn defaults_are_filled_in_by_the_server() -> Result<()> {
     let stored = cluster.json(&["get", "dyn", "ring", "-n", &namespace.name])?;
     let rows = [
         ("/spec/datacenter", json!("dc1")),
-        ("/spec/consistency/read", json!("DC_ONE")),
+        ("/spec/consistency", json!({})),
+        ("/spec/recovery", json!({"waitSeconds": 300})),
         ("/spec/storage/size", json!("10Gi")),
         ("/spec/storage/retention", json!("Retain")),
         ("/spec/store/memoryPercent", json!(65)),
@@ -628,6 +719,9 @@ fn resource_is_listed_under_its_short_names() -> Result<()> {
         "DATACENTER",
         "READ",
         "WRITE",
+        "DURABILITY",
+        "CLOSED",
+        "WHY",
     ] {
         assert!(
             header.contains(column),

@@ -240,6 +240,11 @@ fn released_manifests_are_accepted_and_stored_objects_stay_editable() -> Result<
             // release did not know.
             let mut again = object.clone();
             again["metadata"] = json!({"name": "again"});
+            let remotes = again["spec"].get_mut("remoteDatacenters");
+            for remote in remotes.and_then(Value::as_array_mut).into_iter().flatten() {
+                // The changelog asks this of each new entry.
+                remote["acceptMissedWrites"] = json!(true);
+            }
             answers.push(("creation", server.try_create(&again)?));
         }
         for (step, answer) in answers {

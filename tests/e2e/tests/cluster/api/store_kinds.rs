@@ -13,7 +13,10 @@ fn ring(kind: StoreKind, fields: &Value) -> Value {
         valid(),
         &json!({"metadata": {"name": kind}, "spec": {"store": {"kind": kind}}}),
     );
-    merged(ring, &json!({"spec": fields}))
+    // A ring of memcached must say how clients log in.
+    let open = json!({"access": {"passwordRequired": false}});
+    let login = fields.get("access").map_or(open, |_| json!({}));
+    merged(ring, &json!({"spec": merged(login, fields)}))
 }
 
 /// Spec patches that are valid with Redis, each with the kinds of store that reject it.
@@ -30,6 +33,14 @@ fn cases() -> Vec<(Value, &'static str)> {
         (json!({"access": {}, "tls": certificates}), ""),
         (
             json!({"access": {"passwordSecret": "own"}, "tls": certificates}),
+            "memcached",
+        ),
+        (
+            json!({"access": {}, "tls": {"clientCertificates": {"caSecret": "ca"}}}),
+            "",
+        ),
+        (
+            json!({"access": {"passwordRequired": true}, "tls": certificates}),
             "memcached",
         ),
         (json!({"access": {}, "tls": {}}), "memcached"),
@@ -68,7 +79,7 @@ fn cases() -> Vec<(Value, &'static str)> {
             "kvrocks memcached",
         ),
         (
-            json!({"remoteDatacenters": [{"name": "dc2", "seeds": ["host:8101:a:dc2:1"]}]}),
+            json!({"remoteDatacenters": [{"name": "dc2", "acceptMissedWrites": true, "seeds": ["host:8101:a:dc2:1"]}]}),
             "kvrocks memcached",
         ),
         (

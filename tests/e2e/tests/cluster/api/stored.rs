@@ -14,7 +14,7 @@ fn a_stored_ring_with_a_backup_does_not_differ_from_its_manifest() -> Result<()>
     let server = Server::new("e2e-api-stored")?;
     let sparse = json!({"spec": {
         "store": {"settings": {"hz": 50}},
-        "remoteDatacenters": [{"name": "dc2", "seeds": ["node.example:8101:a:dc2:1"]}],
+        "remoteDatacenters": [{"name": "dc2", "acceptMissedWrites": true, "seeds": ["node.example:8101:a:dc2:1"]}],
         "backup": {
             "retention": {"age": "30 days"},
             "schedules": [{"name": "nightly", "cron": "@daily"}],

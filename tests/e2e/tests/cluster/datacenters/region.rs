@@ -70,7 +70,7 @@ impl<'a> Region<'a> {
             "spec": {
                 "datacenter": datacenter, "nodesPerRack": size,
                 "racks": [{"name": "a"}, {"name": "b"}, {"name": "c"}],
-                "consistency": {"read": "DC_ONE", "write": "DC_QUORUM"},
+                "consistency": {"read": "DC_ONE", "write": "DC_QUORUM", "durability": null},
                 "gateway": {"address": address},
                 "store": {"image": variable("DYNOMITE_E2E_STORE_IMAGE")?},
                 "storage": {"size": "1Gi", "backlogSize": "16Mi"},

@@ -4,7 +4,7 @@
 use anyhow::Result;
 use dynomite_e2e::{Operator, TestCluster};
 
-use super::{COMPLETION_TIMEOUT, approve, runs_earlier_image};
+use super::{COMPLETION_TIMEOUT, approve, prepare_downgrade, runs_earlier_image};
 use crate::datacenters::home::{Regions, with_regions_of};
 
 const NEW_IMAGE: &str = "DYNOMITE_E2E_OPERATOR_IMAGE";
@@ -31,6 +31,8 @@ fn linked_rings_lose_no_write_while_their_releases_differ() -> Result<()> {
 
         regions.stage("follower-upgraded", |it| approve(&it.far.ring, NEW_IMAGE))?;
         regions.stage("back", |it| {
+            prepare_downgrade(&it.far.ring)?;
+            prepare_downgrade(&it.near.ring)?;
             Operator::earlier(&cluster)?;
             [&it.far.ring, &it.near.ring]
                 .into_iter()

@@ -5,6 +5,7 @@
 //! resources and reports there.
 
 mod archive;
+mod defaults;
 mod linked;
 mod modules;
 
@@ -23,6 +24,8 @@ use dynomite_e2e::{
 };
 use dynomite_protocol::database::StoreDatabase;
 use serde_json::{Value, json};
+
+use crate::plugin::programs::Plugin;
 
 /// The time limit for a ring to recover, and for a backup or restore.
 const COMPLETION_TIMEOUT: Duration = Duration::from_mins(2);
@@ -224,6 +227,23 @@ fn approve(ring: &TestRing<'_>, image: &str) -> Result<()> {
     renewed(ring, &pods)
 }
 
+/// Applies the patch that `kubectl dynomite version` prints with these arguments.
+fn apply_printed_patch(ring: &TestRing<'_>, arguments: &str) -> Result<()> {
+    let words = format!("version {}{arguments}", ring.name);
+    let said = wait_for("the plugin's patch", COMPLETION_TIMEOUT, || {
+        let said = Plugin(ring.namespace()).try_run(&words)?;
+        Ok(said.success.then_some(said.stdout).ok_or(said.stderr))
+    })?;
+    let patch = said.split('\'').rev().nth(1).context(said.clone())?;
+    ring.patch(&serde_json::from_str(patch)?)?;
+    ring.wait_settled(ring.pods()?.len(), COMPLETION_TIMEOUT)
+}
+
+/// Writes the ring's defaults into its spec, as the guide demands before going back.
+fn prepare_downgrade(ring: &TestRing<'_>) -> Result<()> {
+    apply_printed_patch(ring, " --downgrade")
+}
+
 /// Creates a ring with an ACL file of users, if the older release supports users.
 fn ring_with_users<'a>(
     cluster: &'a TestCluster,
@@ -351,6 +371,8 @@ fn a_ring_of_an_earlier_release_goes_on() -> Result<()> {
     let delete = ["delete", "dyn", "ring", "-n", &namespace.name];
     cluster.kubectl(&delete)?;
     let mut again = manifest()?;
+    // Release 0.1 has no TLS, so its pods could not join peers that require it.
+    again["spec"]["tls"] = json!({"peers": "optional"});
     if has_stray()? {
         // Raise the number of databases before the rollback. The user's database 1 is kept in the
         // store's database 16, which the older release's stores could not load with the default of
@@ -376,6 +398,7 @@ fn go_back(world: &World<'_>) -> Result<()> {
         .ring
         .patch(&json!({"spec": {"consistency": {"order": "Classical"}}}))?;
     wait_primaries(&world.ring, PODS, COMPLETION_TIMEOUT)?;
+    prepare_downgrade(&world.ring)?;
     Operator::earlier(world.cluster)?;
     approve(&world.ring, "DYNOMITE_E2E_EARLIER_IMAGE")?;
     no_write_is_lost(load)?;
@@ -408,6 +431,7 @@ fn an_earlier_operator_leaves_a_rescaled_ring_alone() -> Result<()> {
     assert_eq!(ranges.as_array().map(Vec::len), Some(2));
 
     let load = Load::new_keys(ring, "refused", 2)?;
+    prepare_downgrade(ring)?;
     Operator::earlier(&cluster)?;
     ring.wait_status(&["TokenRecordUnreadable"], COMPLETION_TIMEOUT)?;
     Operator::ensure(&cluster)?;

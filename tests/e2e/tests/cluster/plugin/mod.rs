@@ -13,6 +13,7 @@ use std::sync::OnceLock;
 use anyhow::{Context as _, Result, ensure};
 use dynomite_e2e::cluster::variable;
 use dynomite_e2e::harm::Cordon;
+use dynomite_e2e::ring::open_example;
 use dynomite_e2e::storage::{BUCKET, CANARY, ENDPOINT, SECRET};
 use dynomite_e2e::{Namespace, ObjectStorage, TestCluster, TestRing, holds, prepare, wait_for};
 use serde_json::{Value, json};
@@ -36,10 +37,9 @@ fn shared() -> Result<(&'static TestCluster, &'static Namespace, TestRing<'stati
         PLACE.get_or_init(|| (cluster, namespace));
     }
     let (cluster, namespace) = PLACE.get().context("a namespace")?;
-    let example = variable("DYNOMITE_E2E_ROOT")? + "/deploy/examples/three-zones.yaml";
-    let mut manifest: Value = serde_yaml::from_str(&fs::read_to_string(example)?)?;
+    let mut manifest: Value = serde_yaml::from_str(&open_example("three-zones.yaml")?)?;
     let spec = &mut manifest["spec"];
-    spec["consistency"]["read"] = json!("DC_QUORUM");
+    spec["consistency"] = json!({});
     spec["store"]["settings"] = json!({"maxmemory-policy": "volatile-lfu"});
     spec["compare"] = json!({"intervalSeconds": 10});
     spec["hibernated"] = json!(false);
@@ -47,7 +47,7 @@ fn shared() -> Result<(&'static TestCluster, &'static Namespace, TestRing<'stati
         "name": "main", "credentialsSecret": SECRET,
         "s3": {"bucket": BUCKET, "endpoint": ENDPOINT, "pathStyle": true},
     }]});
-    let ring = TestRing::manifest(cluster, namespace, &manifest.to_string())?;
+    let ring = TestRing::as_written(cluster, namespace, &manifest.to_string())?;
     ring.wait_ready()?;
     Ok((cluster, namespace, ring))
 }

@@ -10,7 +10,7 @@ use crate::spec::SourceKind;
 #[test]
 fn peers_must_speak_tls_only_once_all_do() {
     let mut world = FakeCluster::open_ring();
-    world.ask_for(&json!({"tls": {"clients": "disabled"}}));
+    world.ask_for(&json!({"tls": {"clients": "disabled", "peers": "required"}}));
     for _ in 0..8 {
         if let Some(Seen::Known(report)) = world.observed.reports.get_mut(NODE) {
             let facts = report.engine.as_mut().unwrap().access.as_mut().unwrap();

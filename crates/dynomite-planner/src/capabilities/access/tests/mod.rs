@@ -2,6 +2,7 @@
 //! and TLS are enabled, rotated and disabled.
 
 mod certificates;
+mod defaults;
 mod lost_facts;
 mod lost_rights;
 mod network_policy;
@@ -65,7 +66,14 @@ fn secret(entries: &[(&str, &str)]) -> SourceObject {
 }
 
 fn closed() -> Value {
-    json!({"access": {"overlapSeconds": 5 * OVERLAP_PASSES}, "tls": {}})
+    json!({"access": {"overlapSeconds": 5 * OVERLAP_PASSES}, "tls": {"clients": "required", "peers": "required"}})
+}
+
+fn open() -> Value {
+    json!({
+        "access": {"passwordRequired": false, "overlapSeconds": 5 * OVERLAP_PASSES},
+        "tls": {"clients": "disabled", "peers": "optional"},
+    })
 }
 
 impl FakeCluster {
@@ -82,7 +90,17 @@ impl FakeCluster {
         world
     }
 
+    /// Sets these fields. `access` and `tls` are open unless `fields` has them.
     fn ask_for(&mut self, fields: &Value) {
+        let mut all = open();
+        for (name, value) in fields.as_object().unwrap() {
+            all[name] = value.clone();
+        }
+        self.apply(&all);
+    }
+
+    /// Sets these fields, and leaves the others absent.
+    fn apply(&mut self, fields: &Value) {
         self.edit(|spec| {
             let field = |name: &str| fields[name].clone();
             spec.access = serde_json::from_value(field("access")).unwrap();
@@ -432,9 +450,9 @@ proptest! {
         let (mut fields, mut applications) = (json!({}), vec![world.application()]);
         for (change, value, passes) in changes {
             match change {
-                0 => fields["access"] = Value::Null,
+                0 => fields["access"] = [open()["access"].take(), Value::Null][value % 2].take(),
                 1 => fields["access"] = json!({"passwordSecret": "password", "overlapSeconds": overlap}),
-                2 => fields["tls"] = Value::Null,
+                2 => fields["tls"] = [open()["tls"].take(), Value::Null][value % 2].take(),
                 3 => {
                     let clients = ["disabled", "optional", "required"][value];
                     fields["tls"] = json!({"certificateSecret": "certificate", "clients": clients});
@@ -448,7 +466,7 @@ proptest! {
         }
         world.deaf.clear();
         fields["access"] = json!({"passwordSecret": "password", "overlapSeconds": overlap});
-        fields["tls"] = json!({"certificateSecret": "certificate"});
+        fields["tls"] = json!({"certificateSecret": "certificate", "clients": "required"});
         world.ask_for(&fields);
         world.serve(12 + 2 * OVERLAP_PASSES, &mut applications);
         let last = world.application();

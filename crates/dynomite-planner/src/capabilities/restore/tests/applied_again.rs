@@ -230,11 +230,11 @@ fn an_annotation_that_is_set_again_restores_once() {
     assert_eq!(world.observed.restores.len(), 1);
     write(&mut world);
     world.observed.restores.clear();
-    for mut world in [recreate(&world, true), world] {
-        let said = keep_annotated(&mut world).expect("it is refused");
+    for world in [&mut recreate(&world, true), &mut world] {
+        let said = keep_annotated(world).expect("it is refused");
         assert!(said.contains("with a new name"), "{said}");
         assert!(world.observed.restores.is_empty());
-        assert_eq!(data(&world), only("newer"));
+        assert_eq!(data(world), only("newer"));
     }
 }
 

@@ -96,7 +96,7 @@ fn old_data_that_is_proven_again_while_others_load_is_still_old() {
         if leaves {
             world.edit(|spec| {
                 spec.racks.pop();
-                spec.consistency = dynomite_api::crd::ConsistencySpec::default();
+                spec.consistency = crate::fake_cluster::at_one();
             });
         }
         for _ in 0..5 {

@@ -344,7 +344,7 @@ fn a_rack_that_leaves_meanwhile_serves_no_old_data_beside_the_new() {
             until(&mut world, at);
             world.edit(|spec| {
                 spec.racks.pop();
-                spec.consistency = dynomite_api::crd::ConsistencySpec::default();
+                spec.consistency = crate::fake_cluster::at_one();
             });
             // The removed rack's pod still runs, so its old data is discarded like that of the
             // other nodes.

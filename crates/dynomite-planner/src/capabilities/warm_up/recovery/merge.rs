@@ -58,7 +58,9 @@ pub(super) fn progress(
             .checked_add(clock_lag(report, pass.now))
             .ok()
     });
+    // Without a timer, the limit only says when to look again.
     let limit = began
+        .filter(|_| pass.cluster.gives_up_by_timer())
         .unwrap_or(pass.now)
         .checked_add(wait)
         .unwrap_or(Timestamp::MAX);
@@ -104,11 +106,15 @@ fn time_limit(pass: &Pass<'_>) -> SignedDuration {
 }
 
 pub(super) fn notice(pass: &Pass<'_>, leader: &Node<'_>) -> Notice {
+    let limit = if pass.cluster.gives_up_by_timer() {
+        let seconds = time_limit(pass).as_secs();
+        format!(", after {seconds} s at most (spec.recovery.waitSeconds)")
+    } else {
+        String::new()
+    };
     let message = format!(
-        "each node of token {} lacks some writes: {} takes them from the others and then serves, after {} s at most (spec.recovery.waitSeconds)",
-        leader.token,
-        leader.name,
-        time_limit(pass).as_secs()
+        "each node of token {} lacks some writes: {} takes them from the others and then serves{limit}",
+        leader.token, leader.name
     );
     Notice::waits(reason::MERGING_REPLICAS, message)
 }

@@ -93,6 +93,8 @@ impl Federation {
         self.at(datacenter, |world| {
             world.config.writes_locally = is_on;
             world.edit(|spec| {
+                // By default the home is durable, and only the rings that write locally are not.
+                spec.consistency.durability = None;
                 let home = spec.home.as_mut().expect("the rings have a home");
                 home.local_writes = is_on;
                 home.journal_size = Some(Quantity(JOURNAL_BYTES.to_string()));

@@ -174,7 +174,7 @@ fn the_question_names_the_true_moment_and_the_backup_that_exists() {
     let until = world.lives["ring-b-0"].served_until.expect("it has served");
     let stores = serde_json::json!({"stores": [{"name": "main", "s3": {"bucket": "backups"}}]});
     world.edit(|spec| {
-        (spec.recovery.wait_seconds, spec.recovery.afterwards) = (90, Afterwards::Ask);
+        (spec.recovery.wait_seconds, spec.recovery.afterwards) = (90, Some(Afterwards::Ask));
         spec.backup = serde_json::from_value(stores).expect("stores");
     });
     let backup = serde_json::json!({
@@ -207,7 +207,7 @@ fn a_missing_node_is_waited_for_as_long_as_the_spec_says() {
     ] {
         let mut world = off([(600, 5), (660, 6), (900, 9)]);
         world.edit(|spec| {
-            (spec.recovery.wait_seconds, spec.recovery.afterwards) = (90, afterwards);
+            (spec.recovery.wait_seconds, spec.recovery.afterwards) = (90, Some(afterwards));
         });
         match broken {
             Some(why) => drop(world.broken.insert("ring-c-0".to_owned(), why)),
@@ -259,7 +259,7 @@ fn a_missing_node_is_not_waited_for_long_where_a_majority_has_every_write() {
     // At DC_ONE, the missing replica alone may have acknowledged writes, so the token waits for it.
     let mut world = noted([(50, 7, true), (60, 8, true), (59, 9, true)]);
     let one = dynomite_api::contract::ConsistencyLevel::DcOne;
-    world.edit(|spec| spec.consistency.write = one);
+    world.edit(|spec| spec.consistency.write = Some(one));
     world.blocked.push("ring-c-0".to_owned());
     assert_eq!(events(&mut world, 12), [""; 0]);
 }
@@ -452,6 +452,12 @@ fn where_each_node_lacks_writes_the_freshest_merges_before_it_serves() {
                 ..CompareTally::default()
             },
         });
+        if !ends {
+            let mut world = world.clone();
+            world.edit(|spec| spec.recovery.afterwards = None);
+            assert_eq!(events(&mut world, 63), [""; 0], "no timer by default");
+            assert!(reasons(&world).contains(&"MergingReplicas"));
+        }
         let heard = events(&mut world, if ends { 3 } else { 63 });
         assert_eq!(accepted(&world), ["ring-b-0"]);
         assert!(heard[0].contains(words), "{heard:?}");
