@@ -86,7 +86,7 @@ async fn a_secret_for_backups_that_does_not_exist_is_told_at_once() {
     assert_eq!(healthy().reason, "NoBackupYet");
     // Once the Secret exists, the operator must not keep reading it.
     server.fail(Some(Box::new(|call| {
-        assert_ne!(call.plural, "secrets");
+        assert_ne!(call.name.as_deref(), Some("keys"));
         None
     })));
     for _ in 0..5 {

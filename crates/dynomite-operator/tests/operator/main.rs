@@ -43,6 +43,8 @@ use tokio_util::sync::CancellationToken;
 
 /// More reconciles than any test needs until nothing changes any more.
 const ROUNDS_MAX: usize = 60;
+/// The wait before each reconcile, because minor status updates are rate-limited.
+const STATUS_PAUSE: Duration = Duration::from_millis(1500);
 
 fn cluster() -> Value {
     json!({
@@ -128,8 +130,7 @@ async fn look_at(ctx: &Operator, name: &str) -> Result<(), ReconcileError> {
 /// Reconciles until nothing changes; returns the number of reconciles.
 async fn settle(server: &Server, ctx: &Operator) -> usize {
     for round in 1..=ROUNDS_MAX {
-        // Wait before each reconcile, because minor status updates are rate-limited.
-        sleep(Duration::from_millis(1500)).await;
+        sleep(STATUS_PAUSE).await;
         let before = server.writes();
         let result = look(server, ctx).await;
         if result.is_ok() && server.writes() == before {
@@ -178,7 +179,7 @@ async fn a_settled_cluster_costs_no_call_at_all() {
     settle(&server, &ctx).await;
     let kinds: Vec<String> = server.objects().into_keys().map(|key| key.0).collect();
     let count = |kind: &str| kinds.iter().filter(|k| *k == kind).count();
-    assert_eq!((count("statefulsets"), count("secrets")), (3, 4));
+    assert_eq!((count("statefulsets"), count("secrets")), (3, 7));
     let calls = server.calls();
     for _ in 0..5 {
         look(&server, &ctx).await.expect("a look");
@@ -203,6 +204,7 @@ async fn a_crash_after_any_write_ends_in_the_same_place() {
             if server.writes() == last {
                 break;
             }
+            sleep(STATUS_PAUSE).await;
             // Ignore the result, because it does not matter whether this operator notices its
             // failing calls.
             let _ = look(&server, &doomed).await;

@@ -7,14 +7,14 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::server::Server;
-use super::{ROUNDS_MAX, look_at, named, operator, show};
+use super::{ROUNDS_MAX, STATUS_PAUSE, look_at, named, operator, show};
 
 /// The number of rings. With `DYNOMITE_TEST_LONG`, it is as many as one operator is designed for.
 const RINGS: usize = 60;
 const RINGS_LONG: usize = 1000;
-/// How many API calls a starting operator makes for one ring. It reads five Secrets and the network
-/// policy.
-const CALLS: usize = 6;
+/// How many API calls a starting operator makes for one ring. It reads seven Secrets and the
+/// network policy.
+const CALLS: usize = 8;
 /// The most CPU time that the first reconcile of one ring may take, in an unoptimised build.
 const MAX_RECONCILE_CPU_DURATION: Duration = Duration::from_millis(100);
 /// The memory allowed for each ring, in bytes. `OTHERS` allows for the other tests that run in this
@@ -57,7 +57,7 @@ async fn an_operator_that_starts_among_many_rings_is_ready_in_bounded_time_and_m
             break;
         }
         before = server.writes();
-        sleep(Duration::from_millis(1500)).await;
+        sleep(STATUS_PAUSE).await;
         show(&server, &first);
         for name in &names {
             look_at(&first, name).await.expect("a look");

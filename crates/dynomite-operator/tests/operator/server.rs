@@ -21,6 +21,8 @@ pub struct Call {
     pub plural: String,
     /// The namespace of the call.
     pub namespace: String,
+    /// The object, unless the call lists or creates objects.
+    pub name: Option<String>,
     /// How many writes were carried out before it.
     pub writes_before: usize,
 }
@@ -134,6 +136,7 @@ impl Server {
             writes: parts.method != Method::GET,
             plural: target.plural.clone(),
             namespace: target.namespace.clone(),
+            name: target.name.clone(),
             writes_before: state.writes,
         };
         let fault = state.fault.as_mut().and_then(|fault| fault(&call));

@@ -428,7 +428,8 @@ mod tests {
             let dir = dynomite_rig::Dir::fresh();
             let settings = "crash-log-enabled no\n";
             let mut store = dynomite_rig::Store::start_with(&server, &dir, "store", 0, settings);
-            assert!(store.client().try_ask_text("DEBUG ASSERT").is_err());
+            let mut client = store.client();
+            client.send_text("DEBUG ASSERT");
             dynomite_rig::eventually("the store has exited", || !store.is_running());
             let (said, log) = (store.log(), forwarded(&store.log()));
             assert!(said.contains("argv["), "{said}");

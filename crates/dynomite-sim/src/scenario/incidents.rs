@@ -12,7 +12,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use crate::api_server::STANDING_RESTORE;
 use crate::store::VOLUME_FULL;
 use crate::time::{moment, ms};
-use crate::world::{DATACENTERS, RACKS, World};
+use crate::world::{DATACENTERS, World};
 
 impl World {
     /// Acts as the administrator when no replica of a token has a proof. The status then proposes a

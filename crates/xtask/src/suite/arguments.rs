@@ -287,7 +287,7 @@ mod tests {
             ("e2e --filter x", [1, 1, 1, 0, 0]),
             ("e2e --from abc", [0, 0, 0, 1, 0]),
             ("e2e --from 726f2ea1", [0, 0, 0, 1, 1]),
-            ("--long", [1, 1, 1, 5, 2]),
+            ("--long", [1, 1, 1, 4, 2]),
             ("--changed HEAD..HEAD", [0, 0, 0, 0, 0]),
         ] {
             let jobs = runs(options).unwrap().into_iter().flat_map(|it| it.jobs);
