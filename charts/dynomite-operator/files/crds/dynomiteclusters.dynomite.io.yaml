@@ -868,7 +868,7 @@ spec:
                     minLength: 1
                     type: string
                     x-kubernetes-validations:
-                    - message: image is a reference such as docker.io/valkey/valkey:8, in lower case, without blanks and without a scheme such as http://
+                    - message: image is a reference such as docker.io/valkey/valkey:8.1, in lower case, without blanks and without a scheme such as http://
                       rule: self.matches(r'^([A-Za-z0-9][-A-Za-z0-9.]*(:[0-9]+)?/|[[][0-9a-fA-F:]+[]](:[0-9]+)?/)?[a-z0-9]([-a-z0-9._]*[a-z0-9])?(/[a-z0-9]([-a-z0-9._]*[a-z0-9])?)*(:[A-Za-z0-9_][-A-Za-z0-9_.]*)?(@[A-Za-z0-9+._-]+:[0-9a-fA-F]+)?$')
                   resources:
                     description: CPU and memory of the engine's container.
@@ -3009,13 +3009,13 @@ spec:
                   rule: '!(has(self.size)) || !(type(self.size) == int || isQuantity(self.size)) || [quantity(string(self.size))].all(q, !(q.isLessThan(quantity(''1Mi''))) || (oldSelf.hasValue() ? has(oldSelf.value().size) && self.size in [oldSelf.value().size] : q.isGreaterThan(quantity(''0''))))'
               store:
                 default:
-                  image: docker.io/valkey/valkey:8
+                  image: docker.io/valkey/valkey:8.1
                   kind: redis
                   memoryPercent: 65
                 description: The store behind each engine.
                 properties:
                   image:
-                    default: docker.io/valkey/valkey:8
+                    default: docker.io/valkey/valkey:8.1
                     description: |-
                       The image with `redis-server`, `kvrocks` or `memcached`, such as the official image. For
                       kvrocks and memcached, the default value means `apache/kvrocks:2.14.0` and `memcached:1.6`.
@@ -3023,7 +3023,7 @@ spec:
                     minLength: 1
                     type: string
                     x-kubernetes-validations:
-                    - message: image is a reference such as docker.io/valkey/valkey:8, in lower case, without blanks and without a scheme such as http://
+                    - message: image is a reference such as docker.io/valkey/valkey:8.1, in lower case, without blanks and without a scheme such as http://
                       rule: self.matches(r'^([A-Za-z0-9][-A-Za-z0-9.]*(:[0-9]+)?/|[[][0-9a-fA-F:]+[]](:[0-9]+)?/)?[a-z0-9]([-a-z0-9._]*[a-z0-9])?(/[a-z0-9]([-a-z0-9._]*[a-z0-9])?)*(:[A-Za-z0-9_][-A-Za-z0-9_.]*)?(@[A-Za-z0-9+._-]+:[0-9a-fA-F]+)?$')
                   kind:
                     default: redis

@@ -14,6 +14,9 @@ use super::schema::{require, rule};
 use super::{DynomiteClusterSpec, StorageMedium, StorageSpec, WriteOrder};
 use crate::contract::Persistence;
 
+/// The default `store.image` that rings of all kinds have stored if they were created before 0.7.
+const EARLIER_DEFAULT_IMAGE: &str = "docker.io/valkey/valkey:8";
+
 /// A setting of the spec that works only if the store has a certain ability.
 struct Demand {
     field: &'static str,
@@ -249,7 +252,9 @@ impl DynomiteClusterSpec {
     #[must_use]
     pub fn with_defaults_of_kind(mut self) -> Self {
         let kind = self.store.kind;
-        if self.store.image == StoreKind::default().program().image {
+        let redis = StoreKind::default();
+        let defaults = [redis.program().image, EARLIER_DEFAULT_IMAGE];
+        if kind != redis && defaults.contains(&self.store.image.as_str()) {
             kind.program().image.clone_into(&mut self.store.image);
         }
         if !kind.has(Ability::Volume) {

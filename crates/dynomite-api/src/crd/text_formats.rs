@@ -76,7 +76,7 @@ const FORMS: &[Form] = &[
     Form {
         fields: &[".image"],
         check: Pattern(IMAGE),
-        message: "image is a reference such as docker.io/valkey/valkey:8, in lower case, without blanks and without a scheme such as http://",
+        message: "image is a reference such as docker.io/valkey/valkey:8.1, in lower case, without blanks and without a scheme such as http://",
     },
     Form {
         fields: &[".modules[].path"],

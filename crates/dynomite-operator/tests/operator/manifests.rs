@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::CommandFactory;
-use dynomite_api::contract::StoreKind;
+use dynomite_api::crd::DynomiteClusterSpec;
 use dynomite_operator::rbac::{RULES, RuleScope};
 use dynomite_operator::runtime::flags::Options;
 use k8s_openapi::api::apps::v1::Deployment;
@@ -170,7 +170,7 @@ fn a_controller_of_service_bindings_may_read_rings() {
 }
 
 #[test]
-fn every_example_names_a_minor_version_of_the_store() {
+fn every_example_runs_the_default_release_of_its_store() {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../deploy/examples");
     for file in std::fs::read_dir(folder).expect("a folder") {
         let path = file.expect("a file").path();
@@ -178,10 +178,10 @@ fn every_example_names_a_minor_version_of_the_store() {
         for document in serde_yaml::Deserializer::from_str(&text) {
             let object = Value::deserialize(document).expect("YAML");
             if object["kind"] == "DynomiteCluster" {
-                let image = &object["spec"]["store"]["image"];
-                let kind = StoreKind::deserialize(&object["spec"]["store"]["kind"]);
-                let expected = kind.map_or("docker.io/valkey/valkey:8.1", |it| it.program().image);
-                assert_eq!(image, expected, "{}", path.display());
+                let spec = DynomiteClusterSpec::deserialize(&object["spec"]).expect("a spec");
+                let store = spec.with_defaults_of_kind().store;
+                let expected = store.kind.program().image;
+                assert_eq!(store.image, expected, "{}", path.display());
             }
         }
     }

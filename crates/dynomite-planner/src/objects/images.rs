@@ -126,7 +126,7 @@ mod tests {
     #[test]
     fn earlier_images_keep_the_shape_of_their_pods() {
         let mut resource = resource(3, 2);
-        resource.spec.store = dynomite_api::crd::StoreSpec::default();
+        resource.spec.store.image = "docker.io/valkey/valkey:8".to_owned();
         let cluster = FakeCluster::new(resource).cluster();
         let images = serde_json::from_str(r#"{"sidecar":"operator:1","engine":"operator:1"}"#)
             .expect("a record of images");

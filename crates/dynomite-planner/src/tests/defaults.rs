@@ -15,7 +15,6 @@ fn smallest(racks: usize, fields: &Value) -> DynomiteCluster {
     let mut spec = fields.clone();
     let names = ["a", "b", "c"].map(|name| json!({"name": name}));
     (spec["racks"], spec["nodesPerRack"]) = (json!(names[..racks]), json!(1));
-    spec["store"]["image"] = json!("docker.io/valkey/valkey:8.1");
     let mut ring = resource(racks, 1);
     ring.spec = from_value(spec).expect("a spec");
     ring

@@ -141,7 +141,7 @@ fn pods_of_the_released_operator_stay_until_a_person_approves() {
 fn stay_until_approval(released: &str, further_notices: &[&str]) {
     let released: StatefulSet = serde_json::from_str(released).expect("a StatefulSet");
     let mut world = FakeCluster::new(resource(3, 2));
-    world.resource.spec.store = typed(json!({}));
+    world.resource.spec.store = typed(json!({"image": "docker.io/valkey/valkey:8"}));
     world.settle();
     let set = world
         .observed

@@ -143,7 +143,7 @@ const REDIS: Row = Row {
     name: "redis",
     data_store: 0,
     program: Program {
-        image: "docker.io/valkey/valkey:8",
+        image: "docker.io/valkey/valkey:8.1",
         command: &["redis-server"],
         path_prefix: "",
         trial: &["redis-server", "--port", "0"],

@@ -85,6 +85,11 @@ pub(super) async fn show_downgrade(ring: &Ring) -> Result<()> {
     let (spec, mut notes) = (ring.spec(), Vec::new());
     let mut patch = consistency_in_full(spec, effective, &mut notes);
     (patch["access"], patch["tls"]) = access_in_full(spec, in_force, &mut notes);
+    // For Kvrocks and memcached, 0.6 would take the default image of this release literally.
+    let image = spec.clone().with_defaults_of_kind().store.image;
+    if image != spec.store.image {
+        patch["store"]["image"] = json!(image);
+    }
     if spec.racks.len() == 1 && [effective.read, effective.write] != [ConsistencyLevel::DcOne; 2] {
         notes.push("release 0.6 allows only DC_ONE in one rack, so a follower ring's reads may be stale: remove spec.consistency again before you add racks under 0.7");
     }

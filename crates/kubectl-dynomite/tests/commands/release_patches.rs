@@ -91,5 +91,7 @@ fn the_downgrade_writes_every_default_in_the_terms_of_0_6() {
     let local = json!({"home": {"datacenter": "dc1", "localWrites": true}});
     let home = downgrade(3, local, &closed, "a power cut can lose writes");
     assert_eq!(home["consistency"]["durability"], "Memory");
+    let kvrocks = downgrade(3, json!({"store": {"kind": "kvrocks"}}), &closed, "");
+    assert_eq!(kvrocks["store"]["image"], "docker.io/apache/kvrocks:2.14.0");
     Server::healthy().expect("version --downgrade", 1, "has not resolved");
 }

@@ -14,6 +14,25 @@ fn spec(racks: usize, fields: &Value) -> DynomiteClusterSpec {
     spec.with_defaults_of_kind()
 }
 
+#[test]
+fn the_default_image_has_a_minor_version_and_a_stored_one_keeps_its_meaning() {
+    let earlier = "docker.io/valkey/valkey:8";
+    for (store, expected) in [
+        (json!({}), "docker.io/valkey/valkey:8.1"),
+        (json!({"image": earlier}), earlier),
+        (
+            json!({"kind": "kvrocks"}),
+            "docker.io/apache/kvrocks:2.14.0",
+        ),
+        (
+            json!({"kind": "kvrocks", "image": earlier}),
+            "docker.io/apache/kvrocks:2.14.0",
+        ),
+    ] {
+        assert_eq!(spec(3, &json!({"store": store})).store.image, expected);
+    }
+}
+
 fn summary(it: &EffectiveStatus) -> String {
     let (read, write) = (it.read.name(), it.write.name());
     let syncs = if it.syncs { " syncs" } else { "" };
