@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use dynomite_api::annotations::ANNOTATION_LOAD_AGAIN;
 use dynomite_e2e::data::in_sync;
 use dynomite_e2e::{Operator, TestRing, harm, wait_for};
 use serde_json::json;
 
-use super::{Fixture, NAMESPACE, stores, text};
+use super::{COMPLETION_TIMEOUT, Fixture, NAMESPACE, stores, text};
 
 /// The values of `status.phase` that a successful restore passes through, in order.
 const PHASES: [&str; 6] = [
@@ -51,6 +52,26 @@ fn kill(part: Part, fixture: &Fixture, ring: &TestRing<'_>, operator: &Operator)
     }
 }
 
+/// A store may die just after it has served the restored data, and before a replica has copied it.
+/// The restore then asks an administrator, who runs the command in its message.
+fn load_again_if_asked(fixture: &Fixture, name: &str) -> Result<()> {
+    let message = wait_for("the restore to end or to ask", COMPLETION_TIMEOUT, || {
+        let args = ["-n", NAMESPACE, "get", "dynr", name];
+        let restore = fixture.cluster.json(&args)?;
+        let has_stopped = text(&restore, "/status/phase") == "Completed"
+            || text(&restore, "/status/reason") == "DataLost";
+        Ok(has_stopped
+            .then(|| text(&restore, "/status/message").to_owned())
+            .ok_or_else(|| restore["status"].to_string()))
+    })?;
+    let mut words = message.split([' ', ')']);
+    if let Some(approval) = words.find(|it| it.starts_with(ANNOTATION_LOAD_AGAIN)) {
+        println!("the restore asks: {message}");
+        fixture.kubectl(&["annotate", "dynr", name, approval])?;
+    }
+    Ok(())
+}
+
 #[test]
 fn a_restore_survives_killed_processes_with_all_of_the_backup() -> Result<()> {
     let fixture = Fixture::get()?;
@@ -74,6 +95,9 @@ fn a_restore_survives_killed_processes_with_all_of_the_backup() -> Result<()> {
                 .ok_or_else(|| restore["status"].to_string()))
         })?;
         kill(part, fixture, &ring, &operator)?;
+        if matches!(part, Part::Store) {
+            load_again_if_asked(fixture, &name)?;
+        }
         fixture.completed("dynr", &name)?;
         ring.wait_ready()?;
         ensure!(
