@@ -4579,7 +4579,7 @@ spec:
         - message: 'home cannot be removed once it is in force, because each datacenter would accept writes of its own: to run this ring alone, make it the home and remove remoteDatacenters'
           rule: has(self.spec.home) || !has(oldSelf.spec.home) || !has(self.status) || !has(self.status.home)
         - message: 'access asks for a password too, which would lock this ring''s clients out: set access.passwordRequired to true or false'
-          rule: has(oldSelf.spec.access) || !has(self.spec.access) || !has(self.spec.access.metricsTokenSecret) && !has(self.spec.access.descriptionTokenSecret) || has(self.spec.access.passwordRequired) || !has(self.status) || self.status.?access.?passwordRequired.orValue(false)
+          rule: has(oldSelf.spec.access) || !has(self.spec.access) || !has(self.spec.access.metricsTokenSecret) && !has(self.spec.access.descriptionTokenSecret) || has(self.spec.access.passwordRequired) || !has(self.status) || !has(self.status.servedSince) || self.status.?access.?passwordRequired.orValue(false)
         - message: 'refresh.sourceCluster is this cluster itself: each refresh would lose all writes since its last backup; name the ring that should supply the data'
           rule: '!has(self.spec.refresh) || has(self.spec.refresh.sourceCluster.namespace) || self.spec.refresh.sourceCluster.name != self.metadata.name'
         - message: 'storage.size cannot shrink below what the volumes have (status.volumeSize) once the ring has served: Kubernetes volumes only grow; keep the size or choose a larger one'

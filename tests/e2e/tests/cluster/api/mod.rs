@@ -562,6 +562,8 @@ fn invalid_manifests_are_refused_with_the_field_and_the_remedy() -> Result<()> {
     let ring = server.create(&valid())??;
     let change = |patch: &Value| server.try_patch(&ring, "", patch);
     wrong.extend(expect_refusals(change, wrong_as_a_change())?);
+    // The operator writes a status long before the ring serves.
+    server.patch(&ring, "/status", &json!({"status": {"nodes": "0/6"}}))??;
     for (what, patch, _) in wrong_once_served() {
         let refused = change(&patch)?.err();
         wrong.extend(refused.map(|said| format!("{what} in a ring that never served: {said}")));
