@@ -6,12 +6,8 @@ use dynomite_api::crd::{BackupPhase, DynomiteBackup, DynomiteRestore, RestorePha
 use super::{Underway, backups, restore_mark};
 use crate::observed::Observed;
 use crate::ring::Ring;
+pub(crate) use crate::ring::provenance::restores::phase;
 use crate::spec::Cluster;
-
-pub(crate) fn phase(restore: &DynomiteRestore) -> RestorePhase {
-    let phase = restore.status.as_ref().and_then(|status| status.phase);
-    phase.unwrap_or(RestorePhase::Pending)
-}
 
 /// The ring's current restore: the restore that has begun, or else the oldest.
 pub(super) fn active<'a>(cluster: &Cluster, observed: &'a Observed) -> Option<&'a DynomiteRestore> {

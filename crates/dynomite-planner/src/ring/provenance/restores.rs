@@ -114,7 +114,7 @@ fn spec_digest(spec: &DynomiteRestoreSpec) -> String {
     })
 }
 
-fn phase(restore: &DynomiteRestore) -> RestorePhase {
+pub(crate) fn phase(restore: &DynomiteRestore) -> RestorePhase {
     let phase = restore.status.as_ref().and_then(|status| status.phase);
     phase.unwrap_or(RestorePhase::Pending)
 }
